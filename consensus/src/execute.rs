@@ -4,7 +4,7 @@ use namespace::Effect;
 use namespace::command::{Command, Reply, Request, SetLevel};
 use namespace::log::{DecodeError, LogEntryBatch};
 use namespace::overlay::Overlay;
-use namespace::view::{RowWrite, View, ViewError};
+use namespace::view::{RowWrite, ViewError};
 use raft::eraftpb::{Entry, EntryType};
 use types::ClusterLevel;
 
@@ -84,8 +84,8 @@ pub enum ExecuteError {
 }
 
 /// Applies entries in order to `overlay`, and advances `state` accordingly.
-pub fn execute<P, V: View>(
-    overlay: &mut Overlay<'_, V>,
+pub fn execute<P>(
+    overlay: &mut Overlay<'_>,
     state: &mut AppliedState,
     entries: Vec<Committed<P>>,
 ) -> Result<Executed<P>, ExecuteError> {
@@ -93,11 +93,11 @@ pub fn execute<P, V: View>(
 }
 
 /// Like [`execute`], but calls `watch` for each request with the preceding state, the request and its writes.
-pub fn execute_watched<P, V: View>(
-    overlay: &mut Overlay<'_, V>,
+pub fn execute_watched<P>(
+    overlay: &mut Overlay<'_>,
     state: &mut AppliedState,
     entries: Vec<Committed<P>>,
-    mut watch: impl FnMut(&Overlay<'_, V>, &Request, &[RowWrite]) -> Result<(), ViewError>,
+    mut watch: impl FnMut(&Overlay<'_>, &Request, &[RowWrite]) -> Result<(), ViewError>,
 ) -> Result<Executed<P>, ExecuteError> {
     let mut results = Executed::default();
     for Committed { entry, waiters, group } in entries {

@@ -29,7 +29,7 @@ pub use selection::{FileTarget, KeyOptions, new_file_key};
 ///
 /// Fails if the request needs a key that its client cannot use. It must then not be proposed.
 pub fn encrypt(
-    view: &impl View,
+    view: &dyn View,
     secrets: &dyn SecretSource,
     request: &mut Request,
     options: &KeyOptions,
@@ -46,7 +46,7 @@ pub fn encrypt(
 }
 
 fn encrypt_command(
-    view: &impl View,
+    view: &dyn View,
     secrets: &dyn SecretSource,
     request: &mut Request,
     options: &KeyOptions,

@@ -39,7 +39,7 @@ pub enum RestoreError {
 }
 
 /// Returns the writes to apply to a restored state of `cluster` before it is served. `now` is the time of the restore.
-pub fn writes(view: &impl View, cluster: ClusterId, now: Timestamp) -> Result<Vec<RowWrite>, RestoreError> {
+pub fn writes(view: &dyn View, cluster: ClusterId, now: Timestamp) -> Result<Vec<RowWrite>, RestoreError> {
     let mut system = view.system()?.ok_or(RestoreError::Empty)?;
     match system.cluster {
         Some(found) if found == cluster => {}
@@ -113,7 +113,7 @@ pub fn writes(view: &impl View, cluster: ClusterId, now: Timestamp) -> Result<Ve
 }
 
 /// Expires all cursors, because readers may have seen events that the restore undoes.
-fn restart_feeds(view: &impl View, now: Timestamp) -> Result<Vec<RowWrite>, ViewError> {
+fn restart_feeds(view: &dyn View, now: Timestamp) -> Result<Vec<RowWrite>, ViewError> {
     let mut txn = Transaction::begin(view, now, None, None)?;
     for (directory, feed) in feeds::all(view)? {
         let next = skip(feed.next, now);
@@ -135,7 +135,7 @@ pub fn skip(counter: u64, now: Timestamp) -> u64 {
 
 /// Cancels the removals of replicas whose blocks exist. After the backup, the same volume may have received the block again, and may now
 /// hold its only replica.
-fn cancel_removals(view: &impl View) -> Result<Vec<RowWrite>, ViewError> {
+fn cancel_removals(view: &dyn View) -> Result<Vec<RowWrite>, ViewError> {
     let mut writes = Vec::new();
     let mut range = key::all_removals();
     loop {
@@ -154,7 +154,7 @@ fn cancel_removals(view: &impl View) -> Result<Vec<RowWrite>, ViewError> {
 }
 
 /// Ends all lock delegations. A holder that has returned one since the backup would ignore its recall.
-fn end_lock_delegations(view: &impl View) -> Result<Vec<RowWrite>, ViewError> {
+fn end_lock_delegations(view: &dyn View) -> Result<Vec<RowWrite>, ViewError> {
     let mut writes = Vec::new();
     for (session_key, value) in view.page(&key::sessions(), usize::MAX)? {
         let session = SessionId::new(key::number_of(&session_key)?);
@@ -176,12 +176,12 @@ fn end_lock_delegations(view: &impl View) -> Result<Vec<RowWrite>, ViewError> {
 }
 
 /// Returns whether a block was written before the last restore. The replicas that its row lists may then no longer exist.
-pub fn is_restored(view: &impl View, row: &BlockRow) -> Result<bool, ViewError> {
+pub fn is_restored(view: &dyn View, row: &BlockRow) -> Result<bool, ViewError> {
     Ok(view.system()?.and_then(|system| system.first_generation).is_some_and(|first| row.generation < first))
 }
 
 /// Returns the volumes that were reconciled with the state since the last restore, or `None` if there was no restore.
-pub fn reconciled_volumes(view: &impl View) -> Result<Option<BTreeSet<StorageId>>, ViewError> {
+pub fn reconciled_volumes(view: &dyn View) -> Result<Option<BTreeSet<StorageId>>, ViewError> {
     if view.system()?.is_none_or(|system| system.first_generation.is_none()) {
         return Ok(None);
     }

@@ -53,7 +53,7 @@ impl PathCache {
         self.0.entry(inode).or_insert(path.map(Arc::from)).clone()
     }
 
-    fn read(&self, view: &impl View, inode: InodeId) -> Result<Option<Vec<u8>>, ViewError> {
+    fn read(&self, view: &dyn View, inode: InodeId) -> Result<Option<Vec<u8>>, ViewError> {
         // An earlier entry usually names the parent, which spares the walk to the root.
         if let Some((parent, name)) = query::parent(view, inode)?
             && let Some(Some(base)) = self.0.get(&parent)

@@ -276,7 +276,7 @@ impl LockQueue {
     /// Handles the result of an attempt: completes the wait, retries it, or leaves it queued.
     fn handle_outcome(
         self: &Arc<Self>,
-        state: &impl View,
+        state: &dyn View,
         key: WaitKey,
         outcome: Result<ProposalResults, RaftRefusal>,
     ) -> Result<(), ViewError> {
@@ -315,7 +315,7 @@ impl LockQueue {
     }
 
     /// Proposes the waits that no longer conflict after the recent releases (invariant 1).
-    fn retry_waiters(self: &Arc<Self>, state: &impl View) -> Result<(), ViewError> {
+    fn retry_waiters(self: &Arc<Self>, state: &dyn View) -> Result<(), ViewError> {
         let released_inodes = std::mem::take(&mut self.interest().released);
         let mut queue = self.queue();
         for inode in released_inodes {
@@ -356,7 +356,7 @@ fn interrupted_outcome(inode: InodeId) -> LockWaitOutcome {
 
 /// Returns whether a new wait closes a cycle of owners (invariant 4). As with fcntl(2), only range locks count: a
 /// whole-file lock belongs to an open file, and any process that shares it may unlock it.
-fn has_deadlock(state: &impl View, queue: &WaitTable, key: WaitKey) -> Result<bool, ViewError> {
+fn has_deadlock(state: &dyn View, queue: &WaitTable, key: WaitKey) -> Result<bool, ViewError> {
     let (new_wait, _) = &queue.waits[&key];
     if new_wait.lock.family == LockFamily::Whole {
         return Ok(false);

@@ -188,7 +188,7 @@ impl DueRanges {
     /// Returns up to `limit` replicas of a storage that may be deleted now.
     pub(crate) fn replicas(
         self,
-        state: &impl View,
+        state: &dyn View,
         storage: StorageId,
         limit: usize,
     ) -> Result<Vec<DeletedReplica>, ViewError> {
@@ -212,7 +212,7 @@ impl DueRanges {
     /// that a backup needs, and orphans, whose length is unknown.
     pub(crate) fn oldest(
         self,
-        state: &impl View,
+        state: &dyn View,
         storage: StorageId,
         (mut bytes, limit): (u64, usize),
     ) -> Result<Vec<DeletedReplica>, ViewError> {
@@ -229,7 +229,7 @@ impl DueRanges {
 
 impl PendingDeletions {
     /// Adds the pending deletions of one storage.
-    pub(crate) fn add(&mut self, state: &impl View, storage: StorageId, due: DueRanges) -> Result<(), ViewError> {
+    pub(crate) fn add(&mut self, state: &dyn View, storage: StorageId, due: DueRanges) -> Result<(), ViewError> {
         let mut last = None;
         loop {
             let page = query::removals_with_lengths(state, storage, last.as_ref(), PAGE)?;
@@ -249,7 +249,7 @@ impl PendingDeletions {
 
 /// Returns the current time for deciding what is due. It is not before any removal in the state, even if the local
 /// clock is behind an earlier leader's clock.
-pub(crate) fn time(state: &impl View) -> Result<Timestamp, ViewError> {
+pub(crate) fn time(state: &dyn View) -> Result<Timestamp, ViewError> {
     Ok(query::time(state)?.max(wall_clock()))
 }
 

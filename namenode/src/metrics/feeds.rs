@@ -31,7 +31,7 @@ impl FeedGauges {
         self.set("/data".to_owned(), [0; 3]);
     }
 
-    pub(crate) fn observe(&self, state: &impl View, now: Timestamp) -> Result<(), ViewError> {
+    pub(crate) fn observe(&self, state: &dyn View, now: Timestamp) -> Result<(), ViewError> {
         let feeds = feed::summaries(state, AccessContext::SYSTEM, InodeId::NONE, usize::MAX)?;
         self.families().into_iter().for_each(Family::clear);
         for FeedSummary { directory, path, row, oldest } in feeds {

@@ -21,7 +21,7 @@ impl JournalGauges {
         );
     }
 
-    pub(crate) fn observe(&self, state: &impl View) -> Result<(), ViewError> {
+    pub(crate) fn observe(&self, state: &dyn View) -> Result<(), ViewError> {
         let (open, recovering) = journal::count(state)?;
         self.open.set(i64::try_from(open).unwrap_or(i64::MAX));
         self.recovering.set(i64::try_from(recovering).unwrap_or(i64::MAX));

@@ -55,7 +55,7 @@ impl SnapshotGauges {
         }
     }
 
-    pub(crate) fn observe(&self, state: &impl View, now: Timestamp) -> Result<(), ViewError> {
+    pub(crate) fn observe(&self, state: &dyn View, now: Timestamp) -> Result<(), ViewError> {
         let totals = query::snapshot_totals(state)?;
         let mut directories = Vec::new();
         let mut after = Some(InodeId::NONE);

@@ -44,7 +44,7 @@ impl SubscriptionGauges {
         self.set(&SubscriptionLabels::default(), [0; 5]);
     }
 
-    pub(crate) fn observe(&self, state: &impl View, now: Timestamp) -> Result<(), ViewError> {
+    pub(crate) fn observe(&self, state: &dyn View, now: Timestamp) -> Result<(), ViewError> {
         let summaries = notification::summaries(state, now)?;
         let incidents = incident::unacknowledged(state)?;
         let losses = incidents.iter().filter(|incident| incident.kind == IncidentKind::LostNotifications);

@@ -1,6 +1,5 @@
 use namespace::audit::AuditedOperation;
 use namespace::command::PathRef;
-use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
 
@@ -31,7 +30,7 @@ impl QueryHandler for Access {
         AuditedOperation::read("Access").on(&self.place)
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
         query::access(ctx.state, ctx.caller, &self.place, self.mask).map(|()| wire::empty_reply())
     }
 }

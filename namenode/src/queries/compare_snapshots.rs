@@ -38,10 +38,10 @@ impl QueryHandler for CompareSnapshots {
         AuditedOperation::read("CompareSnapshots").on(self.directory)
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
         let state: &dyn View = if self.to.is_some() { ctx.committed } else { ctx.state };
         let compare = if self.with_versions { query::difference_with_versions } else { query::difference };
-        let page = compare(&state, ctx.caller, self.directory, (self.from, self.to), &self.after)?;
+        let page = compare(state, ctx.caller, self.directory, (self.from, self.to), &self.after)?;
         Ok(ReplyResult::Difference(snapshots::difference(page, ctx.catalog)))
     }
 }

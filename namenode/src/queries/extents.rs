@@ -1,6 +1,5 @@
 use namespace::audit::AuditedOperation;
 use namespace::command::PathRef;
-use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
 
@@ -30,7 +29,7 @@ impl QueryHandler for Extents {
         AuditedOperation::read("Extents").on(&self.place)
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
         query::extents(ctx.state, ctx.caller, &self.place, self.offset, self.limit)
             .map(|map| wire::extents(&map, ctx.catalog))
     }

@@ -1,5 +1,4 @@
 use namespace::audit::AuditedOperation;
-use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::v1::find_access_keys::Kind;
 use proto::{WireError, v1};
@@ -38,7 +37,7 @@ impl QueryHandler for FindAccessKeys {
         }
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
         let keys = match self {
             Self::Id(id) => vec![(id.clone(), query::access_key(ctx.state, ctx.caller, id)?)],
             Self::After(after) => query::access_keys(ctx.state, ctx.caller, after, PAGE)?,

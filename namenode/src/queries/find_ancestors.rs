@@ -1,6 +1,5 @@
 use namespace::audit::AuditedOperation;
 use namespace::command::PathRef;
-use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
 use types::InodeId;
@@ -28,7 +27,7 @@ impl QueryHandler for FindAncestors {
         AuditedOperation::read("FindAncestors").on(&self.place)
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
         let ancestors = query::ancestors(ctx.state, ctx.caller, &self.place, self.top)?;
         let with_quota = ancestors.with_quota.into_iter().map(InodeId::get).collect();
         Ok(ReplyResult::Ancestors(v1::Ancestors { parent: ancestors.parent.get(), with_quota }))

@@ -1,5 +1,4 @@
 use namespace::audit::{AuditSubject, AuditedOperation};
-use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::v1::find_buckets::Kind;
 use proto::{WireError, v1};
@@ -38,7 +37,7 @@ impl QueryHandler for FindBuckets {
         }
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
         let buckets = match self {
             Self::Name(name) => vec![query::bucket(ctx.state, ctx.caller, name)?],
             Self::After(after) => query::buckets(ctx.state, after, PAGE)?,

@@ -1,7 +1,6 @@
 use namespace::audit::AuditedOperation;
 use namespace::command::Reply;
 use namespace::relay::{self, CallId, Relay};
-use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
 use types::{Code, Timestamp};
@@ -29,7 +28,7 @@ impl QueryHandler for FindCall {
         AuditedOperation::internal("FindCall")
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
         if query::level(ctx.state)? < Relay::SINCE {
             return Ok(ReplyResult::Error(proto::error(Code::NotSupported, "the cluster is below level 3")));
         }

@@ -1,6 +1,5 @@
 use namespace::audit::AuditedOperation;
 use namespace::command::PathRef;
-use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
 
@@ -28,7 +27,7 @@ impl QueryHandler for FindClassProgress {
         AuditedOperation::read("FindClassProgress").on(&self.place)
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
         let page = query::file_blocks(ctx.state, ctx.caller, &self.place, self.offset)?;
         Ok(ReplyResult::ClassProgress(class_usage::file_progress(&page, &ctx.datanodes.repair_facts())))
     }

@@ -1,6 +1,5 @@
 use namespace::audit::AuditedOperation;
 use namespace::command::PathRef;
-use namespace::view::View;
 use namespace::{QueryError, directory_policy};
 use proto::{WireError, v1};
 
@@ -27,7 +26,7 @@ impl QueryHandler for FindDirectoryPolicy {
         AuditedOperation::read("FindDirectoryPolicy").on(&self.place)
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
         directory_policy::in_force(ctx.state, ctx.caller, &self.place)
             .map(|policy| wire::effective_policy(policy, ctx.catalog))
     }

@@ -3,7 +3,6 @@ use namespace::audit::{AuditSubject, AuditedOperation};
 use namespace::command::UploadName;
 use namespace::directory_policy::IntendedPath;
 use namespace::request_encryption::{self, FileTarget};
-use namespace::view::View;
 use proto::{WireError, v1};
 
 use super::operation::{QueryHandler, QueryInputs, ReplyResult};
@@ -36,7 +35,7 @@ impl QueryHandler for FindNewFileKey {
         }
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
         let key = request_encryption::new_file_key(ctx.state, ctx.caller, &self.target, self.chosen_key.as_deref())?;
         Ok(ReplyResult::NewFileKey(v1::NewFileKey { encryption_key: key.unwrap_or_default() }))
     }

@@ -1,5 +1,4 @@
 use namespace::audit::{AuditSubject, AuditedOperation};
-use namespace::view::View;
 use namespace::{QueryError, notification};
 use proto::{WireError, v1};
 
@@ -25,8 +24,8 @@ impl QueryHandler for FindNotificationRules {
         AuditedOperation::read("FindNotificationRules").on(AuditSubject::bucket(&self.bucket))
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
-        let rules = notification::rules(&ctx.committed, ctx.caller, &self.bucket)?;
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
+        let rules = notification::rules(ctx.committed, ctx.caller, &self.bucket)?;
         Ok(ReplyResult::NotificationRules(v1::NotificationRules { rules: types::notification::encode(&rules) }))
     }
 }

@@ -1,6 +1,5 @@
 use namespace::audit::AuditedOperation;
 use namespace::command::PathRef;
-use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
 use types::InodeId;
@@ -39,13 +38,13 @@ impl QueryHandler for FindSnapshots {
         }
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
         let (found, resume) = match self {
             Self::Directory { place, name } => {
                 (query::snapshot_directory(ctx.state, ctx.caller, place, name.as_deref())?.into_iter().collect(), None)
             }
             // Read the committed state, because monitoring polls this and must not recall delegations.
-            Self::After(after) => query::snapshot_directories(&ctx.committed, ctx.caller, *after)?,
+            Self::After(after) => query::snapshot_directories(ctx.committed, ctx.caller, *after)?,
         };
         let totals = query::snapshot_totals(ctx.state)?;
         Ok(ReplyResult::SnapshotDirectories(v1::SnapshotDirectories {

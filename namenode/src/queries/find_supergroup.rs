@@ -1,5 +1,4 @@
 use namespace::audit::AuditedOperation;
-use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
 
@@ -23,7 +22,7 @@ impl QueryHandler for FindSupergroup {
         AuditedOperation::read("FindSupergroup")
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
         Ok(wire::supergroup(query::supergroup(ctx.state)?))
     }
 }

@@ -1,5 +1,4 @@
 use namespace::audit::AuditedOperation;
-use namespace::view::View;
 use namespace::{QueryError, notification};
 use proto::{WireError, v1};
 
@@ -26,8 +25,8 @@ impl QueryHandler for FindTargets {
         AuditedOperation::read("FindTargets")
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
-        let targets = notification::targets(&ctx.committed, ctx.caller, self.name.as_deref())?;
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
+        let targets = notification::targets(ctx.committed, ctx.caller, self.name.as_deref())?;
         Ok(ReplyResult::Targets(v1::Targets {
             targets: targets.into_iter().map(wire::notifications::target).collect(),
         }))

@@ -2,7 +2,6 @@ use namespace::QueryError;
 use namespace::audit::{AuditSubject, AuditedOperation};
 use namespace::command::UploadName;
 use namespace::query::{self, MAX_UPLOADS, UploadQuery};
-use namespace::view::View;
 use proto::v1::find_uploads::Kind;
 use proto::{WireError, v1};
 use types::InodeId;
@@ -59,7 +58,7 @@ impl QueryHandler for FindUploads {
         })
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
         match self {
             Self::Uploads { bucket, prefix, delimiter, after, after_id, max } => {
                 let request = UploadQuery { prefix, delimiter, after, after_id: *after_id, max: *max };

@@ -1,5 +1,4 @@
 use namespace::audit::AuditedOperation;
-use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::v1::find_users::Kind;
 use proto::{WireError, v1};
@@ -49,7 +48,7 @@ impl QueryHandler for FindUsers {
         }
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
         let state = ctx.state;
         Ok(match self {
             Self::Name(name) => users::users(vec![(name.clone(), query::user(state, name)?)]),

@@ -1,5 +1,4 @@
 use namespace::audit::AuditedOperation;
-use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
 use types::{Code, SessionId};
@@ -28,7 +27,7 @@ impl QueryHandler for KeepAlive {
         AuditedOperation::internal("KeepAlive")
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
         let session = ctx.session.unwrap_or_default();
         let previous_id = session.get().checked_sub(1).map(SessionId::new);
         if query::sessions(ctx.state, previous_id, 1)?.first() == Some(&session) {

@@ -1,6 +1,5 @@
 use namespace::audit::AuditedOperation;
 use namespace::command::PathRef;
-use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
 use types::MAX_PATH;
@@ -35,7 +34,7 @@ impl QueryHandler for List {
         AuditedOperation::read("List").on(&self.place)
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
         let Self { place, after, limit, searches_itself } = self;
         query::list_for(ctx.state, ctx.caller, place, after, *limit, *searches_itself)
             .map(|page| wire::listing(page, ctx.catalog))

@@ -1,7 +1,6 @@
 use namespace::QueryError;
 use namespace::audit::AuditedOperation;
 use namespace::query::{self, KeyedDirectory};
-use namespace::view::View;
 use proto::{WireError, v1};
 use types::InodeId;
 
@@ -26,7 +25,7 @@ impl QueryHandler for ListEncryptedDirectories {
         AuditedOperation::read("ListEncryptedDirectories")
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
         let (directories, next) = query::encrypted_directories(ctx.state, ctx.caller, self.after)?;
         let encode = |KeyedDirectory { inode, path, key }| v1::EncryptedDirectory {
             inode: inode.get(),

@@ -1,5 +1,4 @@
 use namespace::audit::AuditedOperation;
-use namespace::view::View;
 use namespace::{QueryError, feed};
 use proto::{WireError, v1};
 use types::InodeId;
@@ -28,8 +27,8 @@ impl QueryHandler for ListFeeds {
         AuditedOperation::read("ListFeeds")
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
-        let feeds = feed::summaries(&ctx.committed, ctx.caller, self.after, PAGE_SIZE)?;
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
+        let feeds = feed::summaries(ctx.committed, ctx.caller, self.after, PAGE_SIZE)?;
         let next = feeds.get(PAGE_SIZE - 1).map(|last| last.directory.get());
         Ok(ReplyResult::FeedPage(v1::FeedPage { feeds: feeds.into_iter().map(wire::feeds::summary).collect(), next }))
     }

@@ -1,7 +1,6 @@
 use namespace::QueryError;
 use namespace::audit::{AuditSubject, AuditedOperation};
 use namespace::key_listing::{self, KeyQuery, MAX_KEYS};
-use namespace::view::View;
 use proto::{WireError, v1};
 
 use super::operation::{QueryHandler, QueryInputs, ReplyResult};
@@ -43,7 +42,7 @@ impl QueryHandler for ListKeys {
         AuditedOperation::read("ListKeys").on(AuditSubject::bucket(&self.bucket))
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
         key_listing::list(ctx.state, ctx.caller, &self.bucket, &self.query())
             .map(|page| wire::key_page(page, ctx.catalog))
     }

@@ -1,5 +1,4 @@
 use namespace::audit::AuditedOperation;
-use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
 use types::InodeId;
@@ -28,9 +27,9 @@ impl QueryHandler for ListLeases {
         AuditedOperation::read("ListLeases")
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
         // An operator's listing does not recall delegations.
-        let files = query::leased_files(&ctx.committed, ctx.caller, self.after, PAGE)?;
+        let files = query::leased_files(ctx.committed, ctx.caller, self.after, PAGE)?;
         let wire =
             |file: query::LeasedFile| v1::LeasedFile { inode: file.inode.get(), path: file.path, holder: file.holder };
         // Clients continue until a page is empty.

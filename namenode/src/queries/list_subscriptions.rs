@@ -1,5 +1,4 @@
 use namespace::audit::AuditedOperation;
-use namespace::view::View;
 use namespace::{QueryError, notification};
 use proto::{WireError, v1};
 
@@ -26,9 +25,9 @@ impl QueryHandler for ListSubscriptions {
         AuditedOperation::internal("ListSubscriptions")
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
         notification::check_operator(ctx.caller)?;
-        let summaries = notification::summaries(&ctx.committed, wall_clock())?;
+        let summaries = notification::summaries(ctx.committed, wall_clock())?;
         let has_any = !summaries.is_empty();
         let selected = summaries.into_iter().filter(|summary| !self.only_due || summary.is_due_for(ctx.session));
         let subscriptions = selected.map(wire::notifications::subscription).collect();

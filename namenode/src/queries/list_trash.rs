@@ -1,5 +1,4 @@
 use namespace::audit::AuditedOperation;
-use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
 use types::TrashId;
@@ -32,7 +31,7 @@ impl QueryHandler for ListTrash {
         AuditedOperation::read("ListTrash")
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
         query::trash(ctx.state, ctx.caller, self.uid, self.after, PAGE).map(|page| wire::trash_page(page, ctx.catalog))
     }
 }

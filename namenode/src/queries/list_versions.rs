@@ -1,7 +1,6 @@
 use namespace::QueryError;
 use namespace::audit::AuditedOperation;
 use namespace::version;
-use namespace::view::View;
 use proto::{WireError, v1};
 use types::VersionId;
 
@@ -31,7 +30,7 @@ impl QueryHandler for ListVersions {
         AuditedOperation { name: "ListVersions", ..self.keys.audit() }
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
         let page = version::list(ctx.state, ctx.caller, &self.keys.bucket, &self.keys.query(), self.after_version)?;
         Ok(ReplyResult::VersionPage(versions::page(page, ctx.catalog)))
     }

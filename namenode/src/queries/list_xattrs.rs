@@ -1,6 +1,5 @@
 use namespace::audit::AuditedOperation;
 use namespace::command::PathRef;
-use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
 
@@ -27,7 +26,7 @@ impl QueryHandler for ListXattrs {
         AuditedOperation::read("ListXattrs").on(&self.place)
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
         query::xattr_names(ctx.state, ctx.caller, &self.place).map(wire::xattr_names)
     }
 }

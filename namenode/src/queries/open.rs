@@ -1,6 +1,5 @@
 use namespace::audit::AuditedOperation;
 use namespace::command::PathRef;
-use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
 
@@ -39,7 +38,7 @@ impl QueryHandler for Open {
         AuditedOperation::read("Open").on(&self.place)
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
         let open = if self.even_if_removed { query::open_even_if_removed } else { query::open };
         let file = open(ctx.state, ctx.caller, &self.place, self.offset, self.length)?;
         Ok(wire::opened(file, &self.reader, ctx.datanodes))

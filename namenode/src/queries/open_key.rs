@@ -1,5 +1,4 @@
 use namespace::audit::{AuditSubject, AuditedOperation};
-use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
 use types::VersionId;
@@ -48,7 +47,7 @@ impl QueryHandler for OpenKey {
         AuditedOperation::read("OpenKey").on(AuditSubject::key(&self.bucket, &self.key))
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
         let Self { bucket, key, offset, length, with_parts, reader, with_version, version } = self;
         let opened_version = if *with_version {
             query::open_version(ctx.state, ctx.caller, (bucket, key), *version, (*offset, *length), *with_parts)?

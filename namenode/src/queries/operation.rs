@@ -12,9 +12,9 @@ use crate::wire::catalog::NameCatalog;
 pub(crate) type ReplyResult = v1::reply::Result;
 
 /// The state and the caller against which a query runs.
-pub(crate) struct QueryInputs<'a, V> {
+pub(crate) struct QueryInputs<'a> {
     /// A snapshot that all queries of one batch share.
-    pub(crate) state: &'a V,
+    pub(crate) state: &'a dyn View,
     /// The same state, for reads that need not wait for delegations.
     pub(crate) committed: &'a dyn View,
     pub(crate) caller: AccessContext<'a>,
@@ -35,7 +35,7 @@ pub(crate) trait QueryHandler {
     fn audit(&self) -> AuditedOperation;
 
     /// Computes the reply. It must have no side effects, because the result may be discarded and the query run again.
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError>;
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError>;
 }
 
 /// Generates the enum `ClientQuery` from lines `Name in module`. A line also declares the module.
@@ -77,9 +77,9 @@ macro_rules! queries {
                 }
             }
 
-            pub(crate) fn execute<V: namespace::view::View>(
+            pub(crate) fn execute(
                 &self,
-                ctx: &QueryInputs<'_, V>,
+                ctx: &QueryInputs<'_>,
             ) -> Result<ReplyResult, namespace::QueryError> {
                 match self {
                     $(Self::$name(query) => operation::QueryHandler::execute(query, ctx),)+

@@ -52,10 +52,10 @@ impl QueryHandler for ReadEvents {
         AuditedOperation::read("ReadEvents").on(&self.place)
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
         // A new reader must find a directory whose creation is deferred. One that follows must not recall the delegations of writers.
         let state: &dyn View = if matches!(self.start, FeedStart::Cursor(_)) { ctx.committed } else { ctx.state };
-        let events = feed::read_events(&state, ctx.caller, &self.place, &self.start)?;
+        let events = feed::read_events(state, ctx.caller, &self.place, &self.start)?;
         Ok(ReplyResult::EventPage(wire::feeds::event_page(events)))
     }
 }

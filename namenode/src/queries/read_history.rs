@@ -1,7 +1,6 @@
 use namespace::QueryError;
 use namespace::audit::AuditedOperation;
 use namespace::query::{self, HistorySelection};
-use namespace::view::View;
 use proto::v1::read_history::Selection;
 use proto::{WireError, v1};
 use types::{InodeId, SnapshotId, VersionId};
@@ -45,9 +44,8 @@ impl QueryHandler for ReadHistory {
     }
 
     /// Directories in a bucket with versioning are not delegated, so this recalls nothing.
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
-        let page =
-            query::history(&ctx.committed, ctx.caller, self.snapshot, self.bucket, &self.selection, &self.after)?;
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
+        let page = query::history(ctx.committed, ctx.caller, self.snapshot, self.bucket, &self.selection, &self.after)?;
         Ok(ReplyResult::HistoryPage(transfers::history(page, ctx.catalog)))
     }
 }

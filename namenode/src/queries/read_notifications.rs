@@ -1,7 +1,6 @@
 use std::time::Duration;
 
 use namespace::audit::AuditedOperation;
-use namespace::view::View;
 use namespace::{QueryError, notification};
 use proto::{WireError, v1};
 use types::SubscriptionId;
@@ -46,9 +45,9 @@ impl QueryHandler for ReadNotifications {
         AuditedOperation::internal("ReadNotifications")
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
         let from = self.cursor.map_or(0, |cursor| cursor.next);
-        let events = notification::read_notifications(&ctx.committed, ctx.caller, self.id, from, self.limit as usize)?;
+        let events = notification::read_notifications(ctx.committed, ctx.caller, self.id, from, self.limit as usize)?;
         Ok(ReplyResult::NotificationPage(wire::notifications::page(events)))
     }
 }

@@ -1,6 +1,5 @@
 use namespace::audit::AuditedOperation;
 use namespace::snapshot::SnapshotView;
-use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::v1::op::Kind;
 use proto::v1::read_snapshot::Query as Message;
@@ -65,9 +64,9 @@ impl QueryHandler for ReadSnapshot {
     }
 
     /// No deferred change can affect a snapshot, so this recalls no delegation.
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
         let QueryInputs { committed, caller, session, datanodes, catalog, .. } = *ctx;
-        let view = SnapshotView::open(&committed, caller, self.directory, self.snapshot)?;
+        let view = SnapshotView::open(committed, caller, self.directory, self.snapshot)?;
         match &self.query {
             SnapshotQuery::Ordinary(query) => {
                 query.execute(&QueryInputs { state: &view, committed: &view, caller, session, datanodes, catalog })
@@ -85,7 +84,7 @@ impl QueryHandler for ReadSnapshot {
                 }))
             }
             SnapshotQuery::SpaceAfter(after) => {
-                let space = query::snapshot_space(&committed, caller, (self.directory, self.snapshot), after)?;
+                let space = query::snapshot_space(committed, caller, (self.directory, self.snapshot), after)?;
                 Ok(ReplyResult::SnapshotSpace(v1::SnapshotSpace {
                     held: space.held,
                     exclusive: space.exclusive,

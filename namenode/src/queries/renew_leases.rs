@@ -1,5 +1,4 @@
 use namespace::audit::AuditedOperation;
-use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
 use types::InodeId;
@@ -33,7 +32,7 @@ impl QueryHandler for RenewLeases {
         AuditedOperation::internal("RenewLeases")
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
         let Some(inode) = self.inode else { return Ok(wire::empty_reply()) };
         let file = query::written_file(ctx.state, ctx.caller, (&self.writer, inode), self.for_block)?;
         Ok(match file.grant.filter(|_| self.with_grant) {

@@ -1,6 +1,5 @@
 use namespace::audit::AuditedOperation;
 use namespace::command::PathRef;
-use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
 
@@ -28,7 +27,7 @@ impl QueryHandler for Stat {
         AuditedOperation::read("Stat").on(&self.place)
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
         let stat = if self.with_writers { query::stat_with_writers } else { query::stat };
         stat(ctx.state, ctx.caller, &self.place).map(|row| wire::stat_reply(&row, ctx.catalog))
     }

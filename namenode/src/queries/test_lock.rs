@@ -1,6 +1,5 @@
 use namespace::audit::AuditedOperation;
 use namespace::lock::{HeldLock, LockRequest};
-use namespace::view::View;
 use namespace::{Error, QueryError, query};
 use proto::{WireError, v1};
 use types::InodeId;
@@ -33,7 +32,7 @@ impl QueryHandler for TestLock {
         AuditedOperation::internal("TestLock").on(self.inode)
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
         let session = ctx.session.unwrap_or_default();
         let (held, delegated_inode) = match query::lock_holder(ctx.state, ctx.caller, session, self.inode, &self.lock) {
             // The stream recalls the delegation, and sends this reply only if that is overdue.

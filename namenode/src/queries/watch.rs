@@ -1,5 +1,4 @@
 use namespace::audit::AuditedOperation;
-use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
 use types::InodeId;
@@ -32,7 +31,7 @@ impl QueryHandler for Watch {
         AuditedOperation::internal("Watch").on(self.inode)
     }
 
-    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+    fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
         query::may_watch(ctx.state, ctx.caller, self.inode).map(|()| wire::empty_reply())
     }
 }

@@ -150,7 +150,7 @@ fn read_jobs(service: &ServiceContext, is_leader: bool) -> Result<Vec<(JobEntry,
 
 /// Returns the reason why each block delays the drain of `node`. Omits blocks that no longer do.
 fn explain_blocking_blocks(
-    state: &impl View,
+    state: &dyn View,
     blocks: Vec<BlockId>,
     facts: &StripeFacts,
     node: NodeId,

@@ -148,7 +148,7 @@ fn count_pending_deletions(service: &ServiceContext) -> Result<PendingDeletions,
 }
 
 /// Returns the live volumes that have scheduled deletions.
-fn volumes_with_removals(service: &ServiceContext, state: &impl View) -> Result<Vec<StorageId>, ViewError> {
+fn volumes_with_removals(service: &ServiceContext, state: &dyn View) -> Result<Vec<StorageId>, ViewError> {
     let mut volumes = Vec::new();
     while let Some(next) = query::next_volume_with_removals(state, volumes.last().copied())? {
         volumes.push(next);

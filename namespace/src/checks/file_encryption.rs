@@ -29,7 +29,7 @@ pub struct EncryptionCheck {
 
 impl EncryptionCheck {
     /// Starts a check of the subtree at `place`, unless the cluster has no keys.
-    pub fn new(view: &impl View, place: &PathRef) -> Result<Option<Self>, QueryError> {
+    pub fn new(view: &dyn View, place: &PathRef) -> Result<Option<Self>, QueryError> {
         if view.system()?.is_none_or(|system| system.encryption_keys.is_none()) {
             return Ok(None);
         }
@@ -48,7 +48,7 @@ impl EncryptionCheck {
     /// Checks the next files. A page with a damaged row is skipped, because the check of the invariants reports it.
     pub fn step(
         &mut self,
-        view: &impl View,
+        view: &dyn View,
         secrets: &dyn SecretSource,
     ) -> Result<Vec<(WalkedFile, EncryptionDefect)>, QueryError> {
         let defects = match self.snapshot {
@@ -62,8 +62,8 @@ impl EncryptionCheck {
 
     fn check_page(
         &mut self,
-        tree: &impl View,
-        present: &impl View,
+        tree: &dyn View,
+        present: &dyn View,
         secrets: &dyn SecretSource,
     ) -> Result<Vec<(WalkedFile, EncryptionDefect)>, ViewError> {
         let mut defects = Vec::new();

@@ -118,7 +118,7 @@ impl Fsck {
     ///
     /// # Errors
     /// Fails if `place` does not exist, or if the caller is not the superuser: the check reveals every name.
-    pub fn new(view: &impl View, caller: AccessContext<'_>, place: &PathRef) -> Result<Self, QueryError> {
+    pub fn new(view: &dyn View, caller: AccessContext<'_>, place: &PathRef) -> Result<Self, QueryError> {
         caller.check_superuser(|| path::show(place))?;
         let (snapshot, (slot, row)) = match snapshots::split_path(view, place)? {
             Some((id, inner_path)) => {
@@ -142,7 +142,7 @@ impl Fsck {
     /// Fails if the store fails. A damaged row is reported as a finding instead.
     pub fn step(
         &mut self,
-        view: &impl View,
+        view: &dyn View,
         facts: &ClusterFacts,
         rows: usize,
         report: &mut impl FnMut(PathFinding),
@@ -163,7 +163,7 @@ impl Fsck {
         self.advance(FsckStep { view: &snapshot_view, facts, report: &mut report, budget: rows })
     }
 
-    fn advance<V: View, T: FnMut(PathFinding)>(&mut self, mut step: FsckStep<'_, V, T>) -> Result<bool, ViewError> {
+    fn advance<T: FnMut(PathFinding)>(&mut self, mut step: FsckStep<'_, T>) -> Result<bool, ViewError> {
         if let Some((slot, path, row)) = self.start.take() {
             self.check_inode(&mut step, &slot, path, row)?;
         }
@@ -183,9 +183,9 @@ impl Fsck {
         Ok(self.stack.is_empty())
     }
 
-    fn check_entry<V: View, T: FnMut(PathFinding)>(
+    fn check_entry<T: FnMut(PathFinding)>(
         &mut self,
-        step: &mut FsckStep<'_, V, T>,
+        step: &mut FsckStep<'_, T>,
         key: &[u8],
         value: &[u8],
     ) -> Result<(), ViewError> {
@@ -219,9 +219,9 @@ impl Fsck {
     }
 
     /// Checks the inode that was found at `slot`. A file is counted only if that is its counting name.
-    fn check_inode<V: View, T: FnMut(PathFinding)>(
+    fn check_inode<T: FnMut(PathFinding)>(
         &mut self,
-        step: &mut FsckStep<'_, V, T>,
+        step: &mut FsckStep<'_, T>,
         slot: &EntryRef,
         path: Vec<u8>,
         row: InodeRow,
@@ -290,10 +290,7 @@ impl DirectoryFrame {
         }
     }
 
-    fn next_entry<V: View, T: FnMut(PathFinding)>(
-        &mut self,
-        step: &mut FsckStep<'_, V, T>,
-    ) -> Result<Option<Row>, ViewError> {
+    fn next_entry<T: FnMut(PathFinding)>(&mut self, step: &mut FsckStep<'_, T>) -> Result<Option<Row>, ViewError> {
         if self.entries.is_empty() && !self.is_exhausted {
             let mut range = key::all_entries(self.inode);
             if !self.after.is_empty() {
@@ -308,7 +305,7 @@ impl DirectoryFrame {
     }
 
     /// Compares the counted usage and subdirectories with the values stored in the directory.
-    fn finish<V: View, T: FnMut(PathFinding)>(self, step: &mut FsckStep<'_, V, T>) {
+    fn finish<T: FnMut(PathFinding)>(self, step: &mut FsckStep<'_, T>) {
         let stored = self.row.usage;
         let counted = self.counted;
         if stored != counted && stored != self.children_usage {
@@ -330,14 +327,14 @@ const fn add_usage(usage: &mut Usage, subtree: Usage) {
 }
 
 /// The context of one step: the state, the receiver of findings, and the remaining number of rows.
-struct FsckStep<'a, V, T> {
-    view: &'a V,
+struct FsckStep<'a, T> {
+    view: &'a dyn View,
     facts: &'a ClusterFacts,
     report: &'a mut T,
     budget: usize,
 }
 
-impl<V: View, T: FnMut(PathFinding)> FsckStep<'_, V, T> {
+impl<T: FnMut(PathFinding)> FsckStep<'_, T> {
     fn report_broken(&mut self, path: &[u8], inode: InodeId, invariant: BrokenInvariant) {
         (self.report)(PathFinding { path: path.to_vec(), inode, kind: FindingKind::Broken(invariant) });
     }
@@ -347,7 +344,7 @@ impl<V: View, T: FnMut(PathFinding)> FsckStep<'_, V, T> {
         &mut self,
         path: &[u8],
         inode: InodeId,
-        read: impl FnOnce(&V) -> Result<R, ViewError>,
+        read: impl FnOnce(&dyn View) -> Result<R, ViewError>,
     ) -> Result<Option<R>, ViewError> {
         match read(self.view) {
             Ok(row) => Ok(Some(row)),

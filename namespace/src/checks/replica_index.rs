@@ -29,7 +29,7 @@ impl IndexCheck {
     /// Reads up to `rows` more rows, and returns whether the check is complete. The last step reports the volumes that differ.
     pub fn step(
         &mut self,
-        view: &impl View,
+        view: &dyn View,
         rows: usize,
         report: &mut impl FnMut(PathFinding),
     ) -> Result<bool, ViewError> {

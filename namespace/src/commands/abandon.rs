@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::InodeId;
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Error, Outcome, Reply, View};
+use crate::model::{AuditedOperation, Error, Outcome, Reply};
 use crate::rules::transaction::Transaction;
 use crate::rules::writer::FileUnderLease;
 
@@ -18,7 +18,7 @@ impl Operation for Abandon {
         AuditedOperation::internal("Abandon").on(self.inode)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let leased_file = FileUnderLease::of_session(txn, self.inode)?;
         if leased_file.has_name() {
             return Err(Error::AlreadyNamed { inode: self.inode }.into());

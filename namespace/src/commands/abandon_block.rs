@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::{BlockId, ByteSize, InodeId};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Error, Outcome, Reply, View};
+use crate::model::{AuditedOperation, Error, Outcome, Reply};
 use crate::rules::transaction::Transaction;
 use crate::rules::writer::FileUnderLease;
 
@@ -21,7 +21,7 @@ impl Operation for AbandonBlock {
         AuditedOperation::internal("AbandonBlock").on(self.inode)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let block = self.block;
         let mut leased_file = FileUnderLease::of_session(txn, self.inode)?;
         let row = leased_file.writing_block(txn, block)?;

@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::upload::AbortedUploadRow;
-use crate::model::{AuditSubject, AuditedOperation, Outcome, Reply, Rows, UploadName, View, key};
+use crate::model::{AuditSubject, AuditedOperation, Outcome, Reply, Rows, UploadName, key};
 use crate::rules::transaction::Transaction;
 use crate::rules::{bucket, upload};
 
@@ -18,7 +18,7 @@ impl Operation for AbortUpload {
         AuditedOperation::change("AbortUpload").on(AuditSubject::key(&self.upload.bucket, &self.upload.key))
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let name = &self.upload;
         let aborted =
             AbortedUploadRow { directory: bucket::open(&txn.rows, txn.caller, &name.bucket)?.inode, id: name.id };

@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, JournalError, JournalRow, Outcome, PathRef, Reply, View, path};
+use crate::model::{AuditedOperation, JournalError, JournalRow, Outcome, PathRef, Reply, path};
 use crate::rules::transaction::Transaction;
 use crate::rules::{journals, resolve};
 
@@ -18,7 +18,7 @@ impl Operation for AcceptJournalLoss {
         AuditedOperation::change("AcceptJournalLoss").on(&self.place)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let display = || path::show(&self.place);
         let (_, row) = resolve::find_inode(&txn.rows, txn.caller, &self.place)?;
         txn.caller.check_owner(&row, display)?;

@@ -3,7 +3,7 @@ use types::Timestamp;
 
 use crate::commands::operation::Operation;
 use crate::model::incident::IncidentsRow;
-use crate::model::{AuditedOperation, Outcome, Reply, View, key};
+use crate::model::{AuditedOperation, Outcome, Reply, key};
 use crate::rules::transaction::Transaction;
 
 /// Removes the incidents that an operator has seen.
@@ -20,7 +20,7 @@ impl Operation for AcknowledgeIncidents {
         AuditedOperation::internal("AcknowledgeIncidents")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         txn.caller.check_superuser(|| "incidents".to_owned())?;
         let mut row = IncidentsRow::load(&txn.rows)?;
         row.incidents.retain(|incident| incident.last > self.until);

@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::InodeId;
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, BlockDone, BlockLocation, Error, Outcome, Reply, View};
+use crate::model::{AuditedOperation, BlockDone, BlockLocation, Error, Outcome, Reply};
 use crate::rules::transaction::Transaction;
 use crate::rules::writer::FileUnderLease;
 
@@ -25,7 +25,7 @@ impl Operation for AddBlock {
         AuditedOperation::internal("AddBlock").on(self.inode)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let mut leased_file = FileUnderLease::of_session(txn, self.inode)?;
         if let Some(previous) = &self.previous {
             if previous.length.get() == 0 {

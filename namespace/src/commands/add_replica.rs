@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::{BlockId, GenStamp};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, BlockLocation, Error, Outcome, Reply, View};
+use crate::model::{AuditedOperation, BlockLocation, Error, Outcome, Reply};
 use crate::rules::replicas;
 use crate::rules::transaction::Transaction;
 
@@ -22,7 +22,7 @@ impl Operation for AddReplica {
         AuditedOperation::internal("AddReplica")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { block, generation, location } = *self;
         let mut row = replicas::committed(txn, block, generation)?;
         if row.replicas.contains(&location) {

@@ -3,7 +3,7 @@ use types::Timestamp;
 use types::token::Secret;
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, Reply, Rows, TokenKeysRow, View, key};
+use crate::model::{AuditedOperation, Outcome, Reply, Rows, TokenKeysRow, key};
 use crate::rules::transaction::Transaction;
 
 /// Appends a signing key for block tokens. Does nothing if the newest key is no longer `after`. Issued by the leader.
@@ -23,7 +23,7 @@ impl Operation for AddTokenKey {
         AuditedOperation::internal("AddTokenKey")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let mut row: TokenKeysRow = txn.rows.row(key::TOKEN_KEYS)?.unwrap_or_default();
         if row.newest() == self.after {
             row.add(self.secret.clone(), txn.now, self.unused_since);

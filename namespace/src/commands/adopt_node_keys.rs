@@ -19,7 +19,7 @@ impl Operation for AdoptNodeKeys {
         AuditedOperation::internal("AdoptNodeKeys")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         if !txn.rows.page(&key::node_keys(), 1)?.is_empty() {
             return Ok(Reply::Done);
         }

@@ -28,7 +28,7 @@ impl Operation for AdoptStripe {
         AuditedOperation::internal("AdoptStripe")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let id = self.description.id;
         if txn.rows.get(&key::stripe(id))?.is_some() {
             return Ok(Reply::Done);
@@ -62,7 +62,7 @@ impl Operation for AdoptStripe {
 
 impl AdoptStripe {
     /// Returns the row of the stripe, unless the description is malformed or not from before the restore.
-    fn row<V: View>(&self, txn: &Transaction<'_, V>) -> Option<StripeRow> {
+    fn row(&self, txn: &Transaction<'_>) -> Option<StripeRow> {
         let StripeDescription { id, matrix, column_length, ref columns, ref checksums } = self.description;
         let (data, parity) = columns.split_at(columns.len().checked_sub(checksums.len())?);
         let blocks = || columns.iter().flat_map(|column| &column.blocks);
@@ -95,9 +95,9 @@ impl AdoptStripe {
     }
 
     /// Returns the stripes that this one has replaced. Fails if it protects nothing, or was replaced itself.
-    fn predecessors<'a, V: View>(
+    fn predecessors<'a>(
         &self,
-        txn: &Transaction<'_, V>,
+        txn: &Transaction<'_>,
         members: impl Iterator<Item = &'a DescribedBlock>,
     ) -> Outcome<BTreeSet<StripeId>> {
         let id = self.description.id;
@@ -125,7 +125,7 @@ fn is_same(row: &BlockRow, member: &DescribedBlock) -> bool {
 
 /// Closes a file that was being written at the time of the backup. Its writer has committed the member since, and a recovery would give it
 /// another generation.
-fn commit_if_open<V: View>(txn: &mut Transaction<'_, V>, member: &DescribedBlock) -> Outcome<()> {
+fn commit_if_open(txn: &mut Transaction<'_>, member: &DescribedBlock) -> Outcome<()> {
     let DescribedBlock { block, generation, length } = *member;
     let is_earlier = |row: &BlockRow| row.is_readable() && row.generation <= generation && row.length <= length;
     let lease = txn.rows.lease(block.inode())?.filter(|lease| lease.block == Some(block.number()));
@@ -139,7 +139,7 @@ fn commit_if_open<V: View>(txn: &mut Transaction<'_, V>, member: &DescribedBlock
 }
 
 /// Returns the id under which the stripe lists a member.
-fn add_member<V: View>(txn: &mut Transaction<'_, V>, stripe: StripeId, member: &DescribedBlock) -> Outcome<BlockId> {
+fn add_member(txn: &mut Transaction<'_>, stripe: StripeId, member: &DescribedBlock) -> Outcome<BlockId> {
     let now = Some(txn.now);
     let dead = BlockRow { dead_at: now, delete_at: now, ..new_row(stripe, member) };
     match txn.rows.block(member.block)? {
@@ -160,7 +160,7 @@ fn new_row(stripe: StripeId, described: &DescribedBlock) -> BlockRow {
     BlockRow { length: described.length, stripe: Some(stripe), ..row }
 }
 
-fn add_row<V: View>(txn: &mut Transaction<'_, V>, block: BlockId, row: BlockRow) {
+fn add_row(txn: &mut Transaction<'_>, block: BlockId, row: BlockRow) {
     txn.put_block(block, &row);
     txn.system.blocks += 1;
 }

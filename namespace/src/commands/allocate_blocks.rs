@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, BlockLocation, Outcome, Reply, View};
+use crate::model::{AuditedOperation, BlockLocation, Outcome, Reply};
 use crate::rules::transaction::Transaction;
 use crate::rules::{pending, tree};
 
@@ -21,7 +21,7 @@ impl Operation for AllocateBlocks {
         AuditedOperation::internal("AllocateBlocks")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         tree::check_replication(self.wanted)?;
         Ok(Reply::Blocks { blocks: pending::allocate(txn, self.wanted, &self.targets)? })
     }

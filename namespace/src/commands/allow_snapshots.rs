@@ -5,7 +5,7 @@ use crate::commands::operation::Operation;
 use crate::model::limits::MAX_SNAPSHOTS;
 use crate::model::{
     AuditedOperation, DirectoryProtection, DirectoryRow, Outcome, PathRef, Reply, Rows, SnapshotError,
-    SnapshotSettings, View, key, path,
+    SnapshotSettings, key, path,
 };
 use crate::rules::snapshots;
 use crate::rules::transaction::Transaction;
@@ -25,7 +25,7 @@ impl Operation for AllowSnapshots {
         AuditedOperation::change("AllowSnapshots").on(&self.place)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let limit = self.limit;
         let place = path::show(&self.place);
         let inode = snapshots::find_directory(&txn.rows, txn.caller, &self.place)?.inode;

@@ -3,8 +3,7 @@ use types::ByteSize;
 
 use crate::commands::operation::Operation;
 use crate::model::{
-    AuditedOperation, Error, FileData, InodeBody, ObservedLeaseHolder, Outcome, PathRef, Reply, Right, Rows, View, key,
-    path,
+    AuditedOperation, Error, FileData, InodeBody, ObservedLeaseHolder, Outcome, PathRef, Reply, Right, Rows, key, path,
 };
 use crate::rules::transaction::Transaction;
 use crate::rules::writer::{self, FileUnderLease};
@@ -25,7 +24,7 @@ impl Operation for Append {
         AuditedOperation::change("Append").on(&self.place)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let place = &self.place;
         let session = txn.require_session()?;
         let (_, row) = resolve::find(&txn.rows, txn.caller, place)?;

@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::BlockId;
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, LeaseRow, Outcome, Reply, Rows, View, key};
+use crate::model::{AuditedOperation, LeaseRow, Outcome, Reply, Rows, key};
 use crate::rules::journals;
 use crate::rules::transaction::Transaction;
 use crate::rules::writer::FileUnderLease;
@@ -20,7 +20,7 @@ impl Operation for BeginRecovery {
         AuditedOperation::internal("BeginRecovery")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let journal = journals::journal_of(&txn.rows, self.block.inode())?;
         let mut row =
             match journal.filter(|journal| (journal.block, journal.session) == (self.block, LeaseRow::RECOVERY)) {

@@ -4,7 +4,7 @@ use types::journal::MAX_LENGTH;
 
 use crate::commands::operation::Operation;
 use crate::commands::write_extents::WriteExtents;
-use crate::model::{AuditedOperation, JournalError, JournalRow, Outcome, PathRef, Reply, View};
+use crate::model::{AuditedOperation, JournalError, JournalRow, Outcome, PathRef, Reply};
 use crate::rules::content::ContentEditor;
 use crate::rules::journals;
 use crate::rules::transaction::Transaction;
@@ -29,7 +29,7 @@ impl Operation for CheckpointJournal {
         AuditedOperation::internal("CheckpointJournal").on(self.block.inode())
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let inode = self.block.inode();
         let place = PathRef { base: inode, path: Vec::new() };
         // First: reading the file makes a writer that has lost the journal wait for its recovery.

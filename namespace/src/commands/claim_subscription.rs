@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::SubscriptionId;
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, NotificationError, Outcome, Reply, View};
+use crate::model::{AuditedOperation, NotificationError, Outcome, Reply};
 use crate::rules::feeds::subscriptions;
 use crate::rules::transaction::Transaction;
 
@@ -18,7 +18,7 @@ impl Operation for ClaimSubscription {
         AuditedOperation::internal("ClaimSubscription")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let (mut row, _) = subscriptions::open(&txn.rows, txn.caller, self.id)?;
         let session = txn.require_session()?;
         if subscriptions::holder(&txn.rows, &row, txn.now)?.is_some_and(|holder| holder != session) {

@@ -3,7 +3,7 @@ use types::{ClusterLevel, InodeId, SnapshotId};
 
 use crate::commands::operation::{Operation, level_3_if, level_4_if};
 use crate::model::limits::{MAX_CLONED, MAX_OBJECT_EXTENTS};
-use crate::model::{AuditedOperation, ContentTerms, Error, InlineContent, Outcome, PathRef, Reply, View, path};
+use crate::model::{AuditedOperation, ContentTerms, Error, InlineContent, Outcome, PathRef, Reply, path};
 use crate::rules::content::ContentEditor;
 use crate::rules::transaction::Transaction;
 use crate::rules::{extents, file_keys, source};
@@ -44,7 +44,7 @@ impl Operation for CloneRange {
         AuditedOperation::change("CloneRange").on(&self.from).and(&self.to)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { ref from, offset, ref to, to_offset, ref terms, .. } = *self;
         let (snapshot_view, source) = match self.snapshot {
             Some(snapshot) => {
@@ -107,8 +107,8 @@ impl Operation for CloneRange {
 }
 
 /// Stores the extents of one step. The reply has the offset at which to resume, if the range is incomplete.
-fn finish_step<V: View>(
-    txn: &mut Transaction<'_, V>,
+fn finish_step(
+    txn: &mut Transaction<'_>,
     mut target: ContentEditor,
     splice: &extents::Splice,
     terms: &ContentTerms,

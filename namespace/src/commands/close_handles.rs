@@ -3,7 +3,7 @@ use types::ClusterLevel;
 
 use crate::commands::operation::{Operation, level_4_if};
 use crate::model::limits::MAX_CLOSED;
-use crate::model::{AuditedOperation, ClosedHandles, Error, Outcome, Reply, View};
+use crate::model::{AuditedOperation, ClosedHandles, Error, Outcome, Reply};
 use crate::rules::handles;
 use crate::rules::transaction::Transaction;
 
@@ -23,7 +23,7 @@ impl Operation for CloseHandles {
         AuditedOperation::internal("CloseHandles")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let session = txn.require_session()?;
         if self.closed.len() > MAX_CLOSED {
             return Err(Error::TooManyClosed { limit: MAX_CLOSED as u32 }.into());

@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::BlockId;
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, Reply, View};
+use crate::model::{AuditedOperation, Outcome, Reply};
 use crate::rules::journals;
 use crate::rules::transaction::Transaction;
 
@@ -22,7 +22,7 @@ impl Operation for CloseJournal {
         AuditedOperation::internal("CloseJournal").on(self.block.inode())
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let journal = journals::journal_of(&txn.rows, self.block.inode())?;
         match journal
             .filter(|journal| journal.block == self.block && txn.session.is_none_or(|own| own == journal.session))

@@ -4,7 +4,7 @@ use types::SessionId;
 use crate::commands::expire_session::ExpireSession;
 use crate::commands::operation::Operation;
 use crate::model::limits::CLOSE_LEASES;
-use crate::model::{AuditedOperation, Outcome, Reply, View};
+use crate::model::{AuditedOperation, Outcome, Reply};
 use crate::rules::transaction::Transaction;
 
 /// Ends a session at the request of its client, and releases its leases immediately. Work that exceeds one step is left
@@ -20,7 +20,7 @@ impl Operation for CloseSession {
         AuditedOperation::internal("CloseSession")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         ExpireSession { session: self.session, limit: CLOSE_LEASES }.apply(txn)
     }
 }

@@ -105,7 +105,7 @@ impl Operation for CommitDeferred {
         AuditedOperation::internal("CommitDeferred")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let session = txn.require_session()?;
         let mut holder = delegations::of_session(&txn.rows, session)?;
         holder.skip_to(self.next_inode);
@@ -142,9 +142,9 @@ impl Operation for CommitDeferred {
 }
 
 impl DeferredChange {
-    fn apply<V: View>(
+    fn apply(
         &self,
-        txn: &mut Transaction<'_, V>,
+        txn: &mut Transaction<'_>,
         holder: &mut HolderRow,
         coverage_by_directory: &mut BTreeMap<InodeId, DelegationCoverage>,
         walks: &mut SharedWalks,
@@ -201,7 +201,7 @@ impl DeferredChange {
 }
 
 impl DelegationCoverage {
-    fn contains(&mut self, view: &impl View, inode: InodeId) -> Outcome<bool> {
+    fn contains(&mut self, view: &dyn View, inode: InodeId) -> Outcome<bool> {
         let mut visited = Vec::new();
         let mut current = inode;
         while !self.covered_inodes.contains(&current) {
@@ -238,7 +238,7 @@ impl DeferredCommand {
     }
 
     /// Applies the command with the settings of the grant.
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>, grant: &DelegationRow) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>, grant: &DelegationRow) -> Outcome<Reply> {
         let terms = |terms: ContentTerms| ContentTerms { inline_max: grant.inline_max, ..terms };
         match self {
             Self::Mkdir(command) => command.apply(txn),

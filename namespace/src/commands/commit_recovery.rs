@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::ByteSize;
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, BlockDone, Error, Outcome, Reply, View};
+use crate::model::{AuditedOperation, BlockDone, Error, Outcome, Reply};
 use crate::rules::transaction::Transaction;
 use crate::rules::writer::FileUnderLease;
 
@@ -20,7 +20,7 @@ impl Operation for CommitRecovery {
         AuditedOperation::internal("CommitRecovery")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let BlockDone { block, generation: given, length, .. } = self.recovered;
         let (mut leased_file, row) = FileUnderLease::of_recovery(txn, block)?;
         if row.recovery != Some(given) {

@@ -7,7 +7,7 @@ use types::{BlockId, StripeId};
 use crate::commands::operation::Operation;
 use crate::model::margin;
 use crate::model::stripe::{StripeRow, padded, parity_length};
-use crate::model::{AuditedOperation, BlockLocation, BlockState, Error, Outcome, Reply, Rows, StripeError, View, key};
+use crate::model::{AuditedOperation, BlockLocation, BlockState, Error, Outcome, Reply, Rows, StripeError, key};
 use crate::rules::transaction::Transaction;
 use crate::rules::{classes, pending, stripes};
 
@@ -31,7 +31,7 @@ impl Operation for CommitStripes {
         AuditedOperation::internal("CommitStripes")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let is_replacement = !self.add.is_empty() && txn.level() >= margin::SINCE;
         let earliest = is_replacement.then(|| txn.now.saturating_add(DESCRIPTION_TIME));
         let mut released = Vec::new();
@@ -48,7 +48,7 @@ impl Operation for CommitStripes {
     }
 }
 
-fn create<V: View>(txn: &mut Transaction<'_, V>, stripe: StripeId, row: &StripeRow) -> Outcome<()> {
+fn create(txn: &mut Transaction<'_>, stripe: StripeId, row: &StripeRow) -> Outcome<()> {
     let malformed = || Error::from(StripeError::Malformed(stripe));
     let code = row.code().filter(|_| stripes::is_well_formed(row)).ok_or_else(malformed)?;
     for (members, home) in row.members.iter().zip(&row.homes) {
@@ -76,8 +76,8 @@ fn create<V: View>(txn: &mut Transaction<'_, V>, stripe: StripeId, row: &StripeR
 }
 
 /// Returns the bytes that the block occupies in its column.
-fn add_member<V: View>(
-    txn: &mut Transaction<'_, V>,
+fn add_member(
+    txn: &mut Transaction<'_>,
     stripe: StripeId,
     code: ErasureCode,
     block: BlockId,

@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::{InodeId, Timestamp};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, BlockDone, Error, FileDestination, Outcome, Reply, View, key};
+use crate::model::{AuditedOperation, BlockDone, Error, FileDestination, Outcome, Reply, key};
 use crate::rules::transaction::Transaction;
 use crate::rules::tree;
 use crate::rules::writer::FileUnderLease;
@@ -35,7 +35,7 @@ impl Operation for Complete {
         }
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let inode = self.inode;
         let mut leased_file = FileUnderLease::of_session(txn, inode)?;
         leased_file.finish_content(txn, self.last.as_ref(), self.min_replicas)?;

@@ -8,7 +8,7 @@ use crate::commands::operation::{Operation, level_3_if};
 use crate::model::limits::{MAX_FILE, MAX_OBJECT_EXTENTS, MAX_PARTS};
 use crate::model::{
     AuditSubject, AuditedOperation, BlockRequirements, BlockRow, Completion, Error, ExtentRow, FileData, FileLayout,
-    InodeRow, ObjectVersion, Outcome, PartName, PartRow, Reply, Rows, UploadRow, View, codec, key,
+    InodeRow, ObjectVersion, Outcome, PartName, PartRow, Reply, Rows, UploadRow, codec, key,
 };
 use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::transaction::Transaction;
@@ -35,7 +35,7 @@ impl Operation for CompleteUpload {
         AuditedOperation::change("CompleteUpload").on(AuditSubject::key(&upload.bucket, &upload.key))
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let completion = &self.completion;
         let name = &completion.upload;
         let bucket = bucket::open(&txn.rows, txn.caller, &name.bucket)?;
@@ -94,8 +94,8 @@ fn repeated_completion_reply(
 }
 
 /// Moves the extents of the parts to the object, in order. Returns its length and its number of extents.
-fn assemble_parts<V: View>(
-    txn: &mut Transaction<'_, V>,
+fn assemble_parts(
+    txn: &mut Transaction<'_>,
     object: InodeId,
     parts: &[PartName],
     requirements: BlockRequirements,
@@ -128,12 +128,7 @@ fn assemble_parts<V: View>(
 
 /// Assigns the class of an object to its blocks. Blocks that are shared with other files change only if the request
 /// specified the class explicitly.
-fn assign_class<V: View>(
-    txn: &mut Transaction<'_, V>,
-    object: InodeId,
-    class: ClassId,
-    is_explicit: bool,
-) -> Outcome<()> {
+fn assign_class(txn: &mut Transaction<'_>, object: InodeId, class: ClassId, is_explicit: bool) -> Outcome<()> {
     let mut bytes_by_block: BTreeMap<BlockId, u64> = BTreeMap::new();
     for extent in classes::extents_from(&txn.rows, object, 0, MAX_OBJECT_EXTENTS)?.0 {
         *bytes_by_block.entry(extent.block).or_default() += extent.length.get();
@@ -148,8 +143,8 @@ fn assign_class<V: View>(
     Ok(())
 }
 
-fn move_extents<V: View>(
-    txn: &mut Transaction<'_, V>,
+fn move_extents(
+    txn: &mut Transaction<'_>,
     part: &PartRow,
     object: InodeId,
     start: u64,

@@ -5,7 +5,7 @@ use crate::commands::operation::Operation;
 use crate::model::limits::{MAX_CONCATENATED, MAX_EXTENTS};
 use crate::model::{
     AuditedOperation, BlockRequirements, BlockRow, ContentTerms, Error, ExtentRow, FileData, InodeBody, InodeRow,
-    Outcome, PathRef, Reply, Rows, View, codec, key, path, rows,
+    Outcome, PathRef, Reply, Rows, codec, key, path, rows,
 };
 use crate::rules::content::ContentEditor;
 use crate::rules::extents::{self, Splice};
@@ -29,7 +29,7 @@ impl Operation for Concat {
         AuditedOperation::change("Concat").on(&self.to)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let mut target = ContentEditor::load_for_change(txn, &self.to)?;
         let inode = target.row.inode;
         let old_length = target.file()?.length.get();
@@ -51,8 +51,8 @@ impl Operation for Concat {
 }
 
 /// Appends the content of `source` to `target`. `budget` is the number of extents that may still be moved.
-fn append_content<V: View>(
-    txn: &mut Transaction<'_, V>,
+fn append_content(
+    txn: &mut Transaction<'_>,
     target: &mut ContentEditor,
     source: &ContentEditor,
     terms: &ContentTerms,
@@ -93,8 +93,8 @@ fn append_content<V: View>(
     target.store_extents(&splice, end)
 }
 
-fn insert_extent<V: View>(
-    txn: &mut Transaction<'_, V>,
+fn insert_extent(
+    txn: &mut Transaction<'_>,
     splice: &mut Splice,
     offset: u64,
     extent: ExtentRow,
@@ -110,7 +110,7 @@ fn insert_extent<V: View>(
 }
 
 /// Removes the source without freeing its extents, which now belong to the target.
-fn remove_source<V: View>(txn: &mut Transaction<'_, V>, place: &PathRef, source: &ContentEditor) -> Outcome<()> {
+fn remove_source(txn: &mut Transaction<'_>, place: &PathRef, source: &ContentEditor) -> Outcome<()> {
     let inode = source.row.inode;
     if rows::is_open(&txn.rows, inode)? {
         return Err(Error::SourceShared { inode }.into());

@@ -3,7 +3,7 @@ use types::{ByteSize, ClusterLevel};
 
 use crate::commands::operation::{Operation, level_3_if};
 use crate::model::{
-    AuditedOperation, BlockLocation, FileData, FileDestination, FileLayout, Outcome, OwnerAndMode, Reply, View, key,
+    AuditedOperation, BlockLocation, FileData, FileDestination, FileLayout, Outcome, OwnerAndMode, Reply, key,
 };
 use crate::rules::home::InodeLocation;
 use crate::rules::transaction::Transaction;
@@ -38,7 +38,7 @@ impl Operation for Create {
         }
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let destination = &self.destination;
         let session = txn.require_session()?;
         let spec = NewFileSpec {

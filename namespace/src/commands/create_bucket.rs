@@ -3,7 +3,7 @@ use minicbor::{Decode, Encode};
 use crate::commands::operation::Operation;
 use crate::model::{
     AuditSubject, AuditedOperation, BucketLayout, BucketRow, DirectoryRow, Error, InodeBody, Outcome, OwnerAndMode,
-    PathRef, Reply, Right, Rows, View, key, path,
+    PathRef, Reply, Right, Rows, key, path,
 };
 use crate::rules::bucket::{self, MAX_BUCKET, MIN_BUCKET};
 use crate::rules::feeds::subscriptions;
@@ -26,7 +26,7 @@ impl Operation for CreateBucket {
         AuditedOperation::change("CreateBucket").on(AuditSubject::bucket(&self.bucket)).and(&self.place)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { bucket: ref name, ref place, ownership } = *self;
         check_name(name)?;
         if bucket::find(&txn.rows, name)?.is_some() {

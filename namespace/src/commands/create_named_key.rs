@@ -5,7 +5,7 @@ use crate::commands::operation::Operation;
 use crate::model::named_key::{
     KeyChoosers, KeyVersionRow, MAX_KEYS, NamedKeyRow, NamedKeyState, WrappedSecret, check_name,
 };
-use crate::model::{AuditedOperation, Error, NamedKeyError, Outcome, Reply, View, key};
+use crate::model::{AuditedOperation, Error, NamedKeyError, Outcome, Reply, key};
 use crate::rules::named_keys;
 use crate::rules::transaction::Transaction;
 
@@ -31,7 +31,7 @@ impl Operation for CreateNamedKey {
         AuditedOperation::internal("CreateNamedKey")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { key: id, name, choosers, wrapped, token } = self.clone();
         named_keys::check_manager(txn)?;
         check_name(&name).and_then(|()| choosers.check()).map_err(Error::from)?;

@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, PathRef, Reply, SnapshotOrigin, View};
+use crate::model::{AuditedOperation, Outcome, PathRef, Reply, SnapshotOrigin};
 use crate::rules::snapshots::{SnapshotCause, SnapshotDirectory, schedule};
 use crate::rules::transaction::Transaction;
 
@@ -21,7 +21,7 @@ impl Operation for CreateSnapshot {
         AuditedOperation::change("CreateSnapshot").on(&self.place).and(self.name.clone())
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let mut directory = SnapshotDirectory::of_owner(&txn.rows, txn.caller, &self.place)?;
         let snapshot = directory.create(txn, &self.name, SnapshotCause::Request(self.origin))?;
         if self.origin.is_some() {

@@ -4,7 +4,7 @@ use types::storage_class::ClassId;
 
 use crate::commands::operation::{Operation, level_3_if};
 use crate::model::limits::MAX_XATTR_VALUE;
-use crate::model::{AuditSubject, AuditedOperation, Error, Outcome, Reply, UploadRow, View, key};
+use crate::model::{AuditSubject, AuditedOperation, Error, Outcome, Reply, UploadRow, key};
 use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::transaction::Transaction;
 use crate::rules::{classes, upload};
@@ -35,7 +35,7 @@ impl Operation for CreateUpload {
         AuditedOperation::change("CreateUpload").on(AuditSubject::key(&self.bucket, &self.key))
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let name = &self.key;
         let bucket_row = bucket::open(&txn.rows, txn.caller, &self.bucket)?;
         let key = ObjectKey::parse(&self.bucket, name)?;

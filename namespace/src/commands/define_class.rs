@@ -3,7 +3,7 @@ use types::storage_class::StorageClass;
 
 use crate::commands::operation::Operation;
 use crate::model::class::{ClassTable, MAX_CLASSES};
-use crate::model::{AuditedOperation, Error, Outcome, Reply, StorageClassError, View, key};
+use crate::model::{AuditedOperation, Error, Outcome, Reply, StorageClassError, key};
 use crate::rules::transaction::Transaction;
 
 /// Defines a storage class, or redefines the one with the same name. Requires the superuser.
@@ -19,7 +19,7 @@ impl Operation for DefineClass {
         AuditedOperation::internal("DefineClass")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         txn.caller.check_superuser(|| "storage classes".to_owned())?;
         let invalid = |reason: String| Error::from(StorageClassError::Invalid { reason });
         self.class.validate().map_err(|error| invalid(error.to_string()))?;

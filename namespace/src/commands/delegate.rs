@@ -28,7 +28,7 @@ impl Operation for Delegate {
         AuditedOperation::internal("Delegate").on(self.directory)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { directory, layout, inline_max } = *self;
         let session = txn.require_session()?;
         let (_, row) = resolve::find(&txn.rows, txn.caller, &PathRef { base: directory, path: Vec::new() })?;
@@ -60,7 +60,7 @@ impl Operation for Delegate {
 }
 
 impl Delegate {
-    fn check_delegable<V: View>(&self, txn: &Transaction<'_, V>, row: &InodeRow) -> Outcome<()> {
+    fn check_delegable(&self, txn: &Transaction<'_>, row: &InodeRow) -> Outcome<()> {
         let reason = if row.body != InodeBody::Directory {
             "it is not a directory"
         } else if row.inode == InodeId::ROOT {
@@ -80,7 +80,7 @@ impl Delegate {
         Err(self.not_delegable(reason))
     }
 
-    fn path_to_root(&self, view: &impl View) -> Outcome<Vec<PathRef>> {
+    fn path_to_root(&self, view: &dyn View) -> Outcome<Vec<PathRef>> {
         let mut path = Vec::new();
         let mut current = self.directory;
         while current != InodeId::ROOT {
@@ -100,7 +100,7 @@ impl Delegate {
 }
 
 /// Returns whether the directory is in a bucket with versioning, or has one or a directory with snapshots below it.
-fn has_protected_entries<V: View>(txn: &Transaction<'_, V>, directory: InodeId) -> Outcome<bool> {
+fn has_protected_entries(txn: &Transaction<'_>, directory: InodeId) -> Outcome<bool> {
     if txn.system.versioned_buckets.is_some() && protection::versioned_directory(&txn.rows, directory)?.is_some() {
         return Ok(true);
     }

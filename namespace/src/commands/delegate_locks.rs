@@ -6,7 +6,7 @@ use crate::commands::operation::Operation;
 use crate::model::limits::MAX_LOCKS_OF_DELEGATE;
 use crate::model::{
     AuditedOperation, Error, HeldLock, HeldRange, InodeBody, LockFamily, LocksRow, Outcome, PathRef, Reply, Right,
-    Rows, SessionRow, View, codec, key,
+    Rows, SessionRow, codec, key,
 };
 use crate::rules::transaction::Transaction;
 use crate::rules::{locks, resolve};
@@ -27,7 +27,7 @@ impl Operation for DelegateLocks {
         AuditedOperation::internal("DelegateLocks").on(self.inode)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let inode = self.inode;
         let refuse = |reason: &str| Err(Error::LocksNotDelegable { inode, reason: reason.to_owned() }.into());
         let session = txn.require_session()?;

@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, EntryRef, Error, InodeBody, InodeRow, Outcome, PathRef, Reply, View, path};
+use crate::model::{AuditedOperation, EntryRef, Error, InodeBody, InodeRow, Outcome, PathRef, Reply, path};
 use crate::rules::transaction::Transaction;
 use crate::rules::{resolve, tree};
 
@@ -21,7 +21,7 @@ impl Operation for Delete {
         AuditedOperation::change("Delete").on(&self.place)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let (slot, row) = resolve_for_removal(txn, &self.place, self.recursive)?;
         tree::detach(txn, &self.place, &slot, &row, self.recursive)?;
         Ok(Reply::Done)
@@ -29,8 +29,8 @@ impl Operation for Delete {
 }
 
 /// Resolves a path, and checks that the caller may remove it.
-pub(super) fn resolve_for_removal<V: View>(
-    txn: &Transaction<'_, V>,
+pub(super) fn resolve_for_removal(
+    txn: &Transaction<'_>,
     place: &PathRef,
     recursive: bool,
 ) -> Outcome<(EntryRef, InodeRow)> {

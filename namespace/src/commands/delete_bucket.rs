@@ -24,7 +24,7 @@ impl Operation for DeleteBucket {
         AuditedOperation::change("DeleteBucket").on(AuditSubject::bucket(&self.bucket))
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let name = &self.bucket;
         let bucket = bucket::open(&txn.rows, txn.caller, name)?;
         let place = PathRef { base: bucket.inode, path: Vec::new() };
@@ -47,7 +47,7 @@ impl Operation for DeleteBucket {
     }
 }
 
-fn end_versioning<V: View>(txn: &mut Transaction<'_, V>, directory: InodeId) -> Result<(), ViewError> {
+fn end_versioning(txn: &mut Transaction<'_>, directory: InodeId) -> Result<(), ViewError> {
     let mut row: DirectoryRow = txn.rows.require(&key::directory(directory))?;
     if row.protection().versioning.is_none() {
         return Ok(());

@@ -3,7 +3,7 @@ use std::time::Duration;
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditSubject, AuditedOperation, ObjectCondition, Outcome, Reply, View};
+use crate::model::{AuditSubject, AuditedOperation, ObjectCondition, Outcome, Reply};
 use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::transaction::Transaction;
 use crate::rules::versions::changes;
@@ -26,14 +26,14 @@ impl Operation for DeleteKey {
         AuditedOperation::change("DeleteKey").on(AuditSubject::key(&self.bucket, &self.key))
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         delete(txn, &self.bucket, &self.key, self.condition.as_ref(), Duration::ZERO)
     }
 }
 
 /// Deletes the object at a key. The superuser can restore it for the duration `retention`.
-pub(super) fn delete<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(super) fn delete(
+    txn: &mut Transaction<'_>,
     name: &str,
     key: &[u8],
     condition: Option<&ObjectCondition>,

@@ -4,7 +4,7 @@ use minicbor::{Decode, Encode};
 use types::{ClusterLevel, VersionId};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditSubject, AuditedOperation, ObjectCondition, Outcome, Reply, View};
+use crate::model::{AuditSubject, AuditedOperation, ObjectCondition, Outcome, Reply};
 use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::transaction::Transaction;
 use crate::rules::versions::{self, KeyVersions, changes};
@@ -37,7 +37,7 @@ impl Operation for DeleteVersion {
         operation.and(self.version.to_string())
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let bucket = bucket::open(&txn.rows, txn.caller, &self.bucket)?;
         let key = ObjectKey::parse(&self.bucket, &self.key)?;
         let all = KeyVersions::load(&txn.rows, txn.caller, &bucket, &key)?;

@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, FeedError, Outcome, PathRef, Reply, View, path};
+use crate::model::{AuditedOperation, FeedError, Outcome, PathRef, Reply, path};
 use crate::rules::transaction::Transaction;
 use crate::rules::{feeds, snapshots};
 
@@ -17,7 +17,7 @@ impl Operation for DisableFeed {
         AuditedOperation::change("DisableFeed").on(&self.place)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let directory = snapshots::find_directory(&txn.rows, txn.caller, &self.place)?;
         if feeds::changeable(txn, &directory, &self.place)?.is_none() {
             return Err(FeedError::NoFeed { place: path::show(&self.place) }.into());

@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::StorageId;
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, Reply, View, key};
+use crate::model::{AuditedOperation, Outcome, Reply, key};
 use crate::rules::transaction::Transaction;
 
 /// Starts or ends the drain of one volume. A draining volume gets no new replicas, and its replicas are copied to
@@ -22,7 +22,7 @@ impl Operation for DrainVolume {
         AuditedOperation::internal("DrainVolume")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         txn.caller.check_superuser(|| self.storage.to_string())?;
         match self.drain {
             true => txn.mark(key::draining_volume(self.storage)),

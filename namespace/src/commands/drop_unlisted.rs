@@ -5,7 +5,7 @@ use types::Timestamp;
 
 use crate::commands::operation::Operation;
 use crate::model::{
-    AuditedOperation, BlockLocation, BlockState, DeletedReplica, OrphanReplica, Outcome, Reply, Rows, View, ViewError,
+    AuditedOperation, BlockLocation, BlockState, DeletedReplica, OrphanReplica, Outcome, Reply, Rows, ViewError,
 };
 use crate::rules::transaction::Transaction;
 
@@ -27,7 +27,7 @@ impl Operation for DropUnlisted {
         AuditedOperation::internal("DropUnlisted")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let delete_at = txn.now.saturating_add(Duration::from_nanos(self.grace_nanos));
         for replica in &self.replicas {
             drop_orphan(txn, self.location, *replica, delete_at)?;
@@ -36,8 +36,8 @@ impl Operation for DropUnlisted {
     }
 }
 
-fn drop_orphan<V: View>(
-    txn: &mut Transaction<'_, V>,
+fn drop_orphan(
+    txn: &mut Transaction<'_>,
     location: BlockLocation,
     OrphanReplica { block, generation }: OrphanReplica,
     delete_at: Timestamp,

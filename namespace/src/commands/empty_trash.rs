@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::TrashId;
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, Reply, View};
+use crate::model::{AuditedOperation, Outcome, Reply};
 use crate::rules::transaction::Transaction;
 use crate::rules::trash;
 
@@ -23,7 +23,7 @@ impl Operation for EmptyTrash {
         AuditedOperation::change("EmptyTrash").on(subject)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         Ok(Reply::Emptied { more: trash::empty(txn, self.uid, self.item, self.limit)? })
     }
 }

@@ -6,7 +6,7 @@ use types::{ByteSize, InodeId};
 use crate::commands::operation::Operation;
 use crate::model::feed::FeedRow;
 use crate::model::limits::MAX_FEEDS_OF_USER;
-use crate::model::{AuditedOperation, FeedError, Outcome, PathRef, Reply, View, key};
+use crate::model::{AuditedOperation, FeedError, Outcome, PathRef, Reply, key};
 use crate::rules::transaction::Transaction;
 use crate::rules::{feeds, snapshots};
 
@@ -29,7 +29,7 @@ impl Operation for EnableFeed {
         AuditedOperation::change("EnableFeed").on(&self.place)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let directory = snapshots::find_directory(&txn.rows, txn.caller, &self.place)?;
         let mut feed = match feeds::changeable(txn, &directory, &self.place)? {
             Some(feed) => feed,
@@ -46,7 +46,7 @@ impl Operation for EnableFeed {
 }
 
 /// Returns the row of a newly enabled feed. It continues the private feed of a bucket.
-fn start<V: View>(txn: &mut Transaction<'_, V>, directory: InodeId) -> Outcome<FeedRow> {
+fn start(txn: &mut Transaction<'_>, directory: InodeId) -> Outcome<FeedRow> {
     let creator = txn.caller.unprivileged_principal().map(|principal| principal.uid);
     if let Some(uid) = creator
         && feeds::all(&txn.rows)?.iter().filter(|(_, feed)| feed.creator == creator).count()

@@ -22,7 +22,7 @@ impl Operation for ExpelNode {
         AuditedOperation::internal("ExpelNode")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { name, by } = self;
         txn.caller.check_superuser(|| format!("node {name}"))?;
         let row: Option<NodeKeyRow> = txn.rows.row(&key::node_key(name))?;

@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, Reply, View};
+use crate::model::{AuditedOperation, Outcome, Reply};
 use crate::rules::calls;
 use crate::rules::transaction::Transaction;
 
@@ -21,7 +21,7 @@ impl Operation for ExpireCalls {
         AuditedOperation::internal("ExpireCalls")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         calls::expired(&txn.rows, txn.now, &self.after, self.limit)?.into_iter().for_each(|key| txn.remove(key));
         Ok(Reply::Done)
     }

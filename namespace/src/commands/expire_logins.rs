@@ -3,7 +3,7 @@ use minicbor::{Decode, Encode};
 use crate::commands::operation::Operation;
 use crate::commands::sign_out::SignOut;
 use crate::model::limits::MAX_EXPIRED_LOGINS;
-use crate::model::{AuditedOperation, Outcome, Reply, View};
+use crate::model::{AuditedOperation, Outcome, Reply};
 use crate::rules::logins;
 use crate::rules::transaction::Transaction;
 
@@ -19,7 +19,7 @@ impl Operation for ExpireLogins {
         AuditedOperation::internal("ExpireLogins")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let limit = self.limit.clamp(1, MAX_EXPIRED_LOGINS) as usize;
         let keys = logins::removable_logins(&txn.rows, txn.now, limit + 1)?;
         for key in keys.iter().take(limit) {

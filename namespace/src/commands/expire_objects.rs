@@ -4,7 +4,7 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::limits::MAX_EXPIRED;
-use crate::model::{AuditSubject, AuditedOperation, ExpiredObject, Outcome, Principal, QueryError, Reply, View};
+use crate::model::{AuditSubject, AuditedOperation, ExpiredObject, Outcome, Principal, QueryError, Reply};
 use crate::rules::transaction::Transaction;
 use crate::rules::versions::lifecycle::BucketRules;
 use crate::rules::{access, protection};
@@ -28,7 +28,7 @@ impl Operation for ExpireObjects {
         AuditedOperation::internal("ExpireObjects").on(AuditSubject::bucket(&self.bucket))
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let mut removed = 0;
         let mut refused = 0;
         let Some(rules) = BucketRules::load_active(&txn.rows, &self.bucket)? else {

@@ -4,7 +4,7 @@ use types::{InodeId, SessionId};
 use crate::commands::operation::Operation;
 use crate::model::identity::PublicKey;
 use crate::model::limits::{MAX_STEP, RESULT_SLOTS, REVOKED_LEASES, REVOKED_SESSIONS};
-use crate::model::{AuditedOperation, LeaseRow, Outcome, Reply, Rows, View, ViewError, key, rows};
+use crate::model::{AuditedOperation, LeaseRow, Outcome, Reply, Rows, ViewError, key, rows};
 use crate::rules::transaction::Transaction;
 use crate::rules::writer::FileUnderLease;
 use crate::rules::{delegations, handles, journals, locks, pending, sessions};
@@ -24,7 +24,7 @@ impl Operation for ExpireSession {
         AuditedOperation::internal("ExpireSession")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { session, limit } = *self;
         let Some(row) = txn.rows.session(session)? else { return Ok(Reply::Step { more: false }) };
         delegations::revoke(txn, session)?;
@@ -52,7 +52,7 @@ impl Operation for ExpireSession {
 
 /// Ends the sessions of a revoked key. Sessions beyond the limits of one command can no longer be renewed, so the
 /// leader expires them later.
-pub(super) fn end_sessions_of<V: View>(txn: &mut Transaction<'_, V>, key: &PublicKey) -> Outcome<()> {
+pub(super) fn end_sessions_of(txn: &mut Transaction<'_>, key: &PublicKey) -> Outcome<()> {
     for (index_key, _) in txn.rows.page(&key::sessions_of_key(key), REVOKED_SESSIONS)? {
         let (_, session) = key::session_of_mark(&index_key)?;
         // The result of this command still has to be stored in its own session, which is left to expire.
@@ -66,7 +66,7 @@ pub(super) fn end_sessions_of<V: View>(txn: &mut Transaction<'_, V>, key: &Publi
 
 /// Releases one lease of the session. A file with an open block goes to recovery, an unused unnamed file is discarded,
 /// and the file of a gateway returns to its named writer.
-fn release_lease<V: View>(txn: &mut Transaction<'_, V>, session: SessionId, inode: InodeId) -> Result<(), ViewError> {
+fn release_lease(txn: &mut Transaction<'_>, session: SessionId, inode: InodeId) -> Result<(), ViewError> {
     let lease: LeaseRow = txn.rows.require(&key::lease(inode))?;
     let leased_file = FileUnderLease::load(txn, inode, lease)?;
     if leased_file.lease.owner() != session {

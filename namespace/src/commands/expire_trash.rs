@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, Reply, View};
+use crate::model::{AuditedOperation, Outcome, Reply};
 use crate::rules::transaction::Transaction;
 use crate::rules::trash;
 
@@ -17,7 +17,7 @@ impl Operation for ExpireTrash {
         AuditedOperation::internal("ExpireTrash")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         Ok(Reply::Step { more: trash::expire(txn, self.limit)? })
     }
 }

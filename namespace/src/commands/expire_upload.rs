@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::InodeId;
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, Reply, Rows, UploadRow, View, key};
+use crate::model::{AuditedOperation, Outcome, Reply, Rows, UploadRow, key};
 use crate::rules::transaction::Transaction;
 use crate::rules::upload;
 
@@ -25,7 +25,7 @@ impl Operation for ExpireUpload {
         AuditedOperation::internal("ExpireUpload")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let upload_key = key::upload(self.directory, &self.key, self.id);
         if txn.rows.row::<UploadRow>(&upload_key)?.is_some() {
             upload::end(txn, upload_key, self.id)?;

@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::InodeId;
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, BlockDone, Outcome, Reply, View};
+use crate::model::{AuditedOperation, BlockDone, Outcome, Reply};
 use crate::rules::transaction::Transaction;
 use crate::rules::writer::FileUnderLease;
 
@@ -20,7 +20,7 @@ impl Operation for Extend {
         AuditedOperation::internal("Extend").on(self.inode)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let mut leased_file = FileUnderLease::of_session(txn, self.inode)?;
         leased_file.extend(txn, &self.written)?;
         if !txn.rows.is_empty() {

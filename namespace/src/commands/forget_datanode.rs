@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::NodeId;
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Error, NodeRow, Outcome, Reply, Rows, ServiceState, View, key};
+use crate::model::{AuditedOperation, Error, NodeRow, Outcome, Reply, Rows, ServiceState, key};
 use crate::rules::transaction::Transaction;
 
 /// Removes a decommissioned datanode from the state. Its process, if it starts again, registers as a new datanode.
@@ -17,7 +17,7 @@ impl Operation for ForgetDatanode {
         AuditedOperation::change("ForgetDatanode").on(self.node.to_string())
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let node = self.node;
         let row: NodeRow = txn.rows.row(&key::node(node))?.ok_or(Error::UnknownNode { node })?;
         if row.service() != ServiceState::Decommissioned {

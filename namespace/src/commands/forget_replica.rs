@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::{BlockId, GenStamp, StorageId};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Effect, Outcome, Reply, View};
+use crate::model::{AuditedOperation, Effect, Outcome, Reply};
 use crate::rules::replicas;
 use crate::rules::transaction::Transaction;
 
@@ -23,7 +23,7 @@ impl Operation for ForgetReplica {
         AuditedOperation::internal("ForgetReplica")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { block, generation, storage } = *self;
         let mut row = replicas::committed(txn, block, generation)?;
         let is_restored = generation < txn.first_generation();

@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::{ClusterId, InodeId};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, EntryRef, Error, Outcome, OwnerAndMode, Reply, View};
+use crate::model::{AuditedOperation, EntryRef, Error, Outcome, OwnerAndMode, Reply};
 use crate::rules::transaction::Transaction;
 use crate::rules::tree;
 
@@ -23,7 +23,7 @@ impl Operation for Format {
         AuditedOperation::internal("Format")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         match txn.system.cluster {
             Some(existing) if existing == self.cluster => return Ok(Reply::Done),
             Some(existing) => return Err(Error::AlreadyFormatted { cluster: existing }.into()),

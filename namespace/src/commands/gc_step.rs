@@ -6,7 +6,7 @@ use types::{InodeId, SnapshotId, Timestamp};
 use crate::commands::operation::Operation;
 use crate::model::limits::MAX_STEP;
 use crate::model::{
-    AuditedOperation, DirectoryRow, EntryRef, ExtentRow, GarbageRow, InodeBody, InodeKind, Outcome, Reply, Rows, View,
+    AuditedOperation, DirectoryRow, EntryRef, ExtentRow, GarbageRow, InodeBody, InodeKind, Outcome, Reply, Rows,
     ViewError, codec, key,
 };
 use crate::rules::snapshots::release;
@@ -29,7 +29,7 @@ impl Operation for GcStep {
         AuditedOperation::internal("GcStep")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let delete_at = txn.now.saturating_add(Duration::from_nanos(self.grace_nanos));
         let mut budget = self.limit.clamp(1, MAX_STEP) as usize;
         // Garbage that this step adds is freed by this step or the next. The reply reports whether any remains.
@@ -68,8 +68,8 @@ impl Operation for GcStep {
 
 /// Frees entries of a removed directory, resuming after the last freed name. At the end it rescans from the start,
 /// because a client may still know the directory by its inode.
-fn free_directory<V: View>(
-    txn: &mut Transaction<'_, V>,
+fn free_directory(
+    txn: &mut Transaction<'_>,
     directory: InodeId,
     mut garbage: GarbageRow,
     budget: &mut usize,
@@ -119,8 +119,8 @@ fn free_directory<V: View>(
     Ok(())
 }
 
-fn free_file<V: View>(
-    txn: &mut Transaction<'_, V>,
+fn free_file(
+    txn: &mut Transaction<'_>,
     inode: InodeId,
     delete_at: Timestamp,
     budget: &mut usize,

@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::sign_on::GroupRow;
-use crate::model::{AuditedOperation, Outcome, Reply, UserRow, View};
+use crate::model::{AuditedOperation, Outcome, Reply, UserRow};
 use crate::rules::account_imports::{self, ConflictList};
 use crate::rules::transaction::Transaction;
 use crate::rules::{account_ids, groups, users};
@@ -25,7 +25,7 @@ impl Operation for ImportAccounts {
         AuditedOperation::internal("ImportAccounts")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         txn.caller.check_superuser(|| "users and groups".to_owned())?;
         account_imports::check_lengths(&[self.users.len(), self.groups.len()])?;
         let mut conflicts = ConflictList::default();
@@ -39,7 +39,7 @@ impl Operation for ImportAccounts {
     }
 }
 
-fn add_user<V: View>(txn: &mut Transaction<'_, V>, name: &str, row: &UserRow) -> Outcome<()> {
+fn add_user(txn: &mut Transaction<'_>, name: &str, row: &UserRow) -> Outcome<()> {
     if users::find_with_uid(&txn.rows, name, row.principal.uid)?.is_none() {
         // Times of another cluster mean nothing here.
         let departed = row.departed.map(|_| txn.now);

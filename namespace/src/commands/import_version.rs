@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::{InodeId, Timestamp};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, FileVersion, Outcome, PathRef, Reply, VersionRow, View};
+use crate::model::{AuditedOperation, FileVersion, Outcome, PathRef, Reply, VersionRow};
 use crate::rules::transaction::Transaction;
 use crate::rules::versions::import::{BucketDirectory, TransferredKey};
 
@@ -37,7 +37,7 @@ impl Operation for ImportVersion {
             .and(self.original.id.to_string())
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let bucket = BucketDirectory::of_owner(&txn.rows, txn.caller, self.bucket)?;
         let mut key = TransferredKey::open(txn, bucket, &self.key)?;
         if let Some(uid) = self.marker_uid {

@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::limits::MAX_STEP;
-use crate::model::{AuditedOperation, Outcome, Reply, View};
+use crate::model::{AuditedOperation, Outcome, Reply};
 use crate::rules::replica_index;
 use crate::rules::transaction::Transaction;
 
@@ -19,7 +19,7 @@ impl Operation for IndexReplicas {
         AuditedOperation::internal("IndexReplicas")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         Ok(Reply::Step { more: replica_index::extend(txn, self.limit.clamp(1, MAX_STEP) as usize)? })
     }
 }

@@ -27,7 +27,7 @@ impl Operation for InviteNode {
         AuditedOperation::internal("InviteNode")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { name, key: public_key, valid_nanos, replace } = self;
         txn.caller.check_superuser(|| format!("node {name}"))?;
         identities::check_name(name)?;

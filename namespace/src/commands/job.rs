@@ -5,7 +5,7 @@ use crate::commands::operation::{Operation, level_3_if};
 use crate::commands::set_service::SetService;
 use crate::model::limits::MIN_BANDWIDTH;
 use crate::model::{
-    AuditedOperation, Error, JobEntry, JobOrder, JobPlan, JobRow, JobState, Outcome, Reply, ServiceState, View, key,
+    AuditedOperation, Error, JobEntry, JobOrder, JobPlan, JobRow, JobState, Outcome, Reply, ServiceState, key,
 };
 use crate::rules::jobs::{self, NewJob};
 use crate::rules::transaction::Transaction;
@@ -30,7 +30,7 @@ impl Operation for Job {
         AuditedOperation::internal("Job")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         match &self.order {
             JobOrder::Start { plan, owner, reason, token } => {
                 start_job(txn, &NewJob { plan: *plan, owner, reason, token: *token }).map(|job| Reply::Job { job })
@@ -53,7 +53,7 @@ impl Operation for Job {
     }
 }
 
-fn start_job<V: View>(txn: &mut Transaction<'_, V>, new_job: &NewJob<'_>) -> Outcome<JobId> {
+fn start_job(txn: &mut Transaction<'_>, new_job: &NewJob<'_>) -> Outcome<JobId> {
     if new_job.token != 0
         && let Some((job, _)) = jobs::all(&txn.rows)?.into_iter().find(|(_, row)| row.token == new_job.token)
     {
@@ -88,7 +88,7 @@ fn check_no_conflict(new_job: &NewJob<'_>, conflicts: &[JobEntry]) -> Result<(),
         .map_or(Ok(()), |(job, _)| Err(Error::JobUnderWay { job: *job, kind: new_job.plan.kind().to_owned() }))
 }
 
-fn set_paused<V: View>(txn: &mut Transaction<'_, V>, job: JobId, pause: bool) -> Outcome<Reply> {
+fn set_paused(txn: &mut Transaction<'_>, job: JobId, pause: bool) -> Outcome<Reply> {
     let row = jobs::require(txn, job)?;
     if !matches!(row.plan, JobPlan::Balance { .. }) {
         return Err(Error::JobNeverPauses { job, kind: row.plan.kind().to_owned() }.into());
@@ -100,7 +100,7 @@ fn set_paused<V: View>(txn: &mut Transaction<'_, V>, job: JobId, pause: bool) ->
     Ok(Reply::Done)
 }
 
-fn cancel_job<V: View>(txn: &mut Transaction<'_, V>, job: JobId, operator: &str) -> Outcome<Reply> {
+fn cancel_job(txn: &mut Transaction<'_>, job: JobId, operator: &str) -> Outcome<Reply> {
     let row = jobs::require(txn, job)?;
     match row.plan {
         JobPlan::Scrub { .. } if txn.level() < CANCELS_SCRUBS => {

@@ -9,7 +9,7 @@ use crate::model::backup::{BackupsRow, RETAINED};
 use crate::model::limits::{MAX_EXTENTS, MAX_JOINED};
 use crate::model::margin;
 use crate::model::{
-    AuditedOperation, BlockDone, BlockRow, Error, ExtentRow, JoinedExtent, Outcome, PathRef, Reply, Rows, View, key,
+    AuditedOperation, BlockDone, BlockRow, Error, ExtentRow, JoinedExtent, Outcome, PathRef, Reply, Rows, key,
 };
 use crate::rules::content::ContentEditor;
 use crate::rules::extents::{self, Splice};
@@ -41,7 +41,7 @@ impl Operation for JoinExtents {
         AuditedOperation::internal("JoinExtents").on(self.inode)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let inode = self.inode;
         let mut content = ContentEditor::load_for_change(txn, &PathRef { base: inode, path: Vec::new() })?;
         self.check_pieces(txn.level() >= margin::SINCE)?;
@@ -80,7 +80,7 @@ impl Operation for JoinExtents {
 impl JoinExtents {
     /// Gives the block the age of its youngest source, so that a compaction does not return old data to the first stage of its class.
     /// A block with coded bytes keeps the margin of the code.
-    fn inherit_from_sources<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<()> {
+    fn inherit_from_sources(&self, txn: &mut Transaction<'_>) -> Outcome<()> {
         let sources: BTreeSet<BlockId> = self.pieces.iter().map(|piece| piece.block).collect();
         let mut row: BlockRow = txn.rows.require(&key::block(self.block.block))?;
         row.committed_at = classes::latest_commit(&txn.rows, sources.iter().copied())?;
@@ -116,11 +116,7 @@ impl JoinExtents {
 
 /// Returns the ranges of `pieces` that were not overwritten, as (file offset, length, offset in the new block).
 /// Adjacent ranges are merged.
-fn unchanged_ranges<V: View>(
-    txn: &Transaction<'_, V>,
-    inode: InodeId,
-    pieces: &[JoinedExtent],
-) -> Outcome<Vec<(u64, u64, u64)>> {
+fn unchanged_ranges(txn: &Transaction<'_>, inode: InodeId, pieces: &[JoinedExtent]) -> Outcome<Vec<(u64, u64, u64)>> {
     let mut valid_ranges: Vec<(u64, u64, u64)> = Vec::new();
     let mut block_offset = 0;
     for piece in pieces {
@@ -146,8 +142,8 @@ fn new_extent(block: &BlockDone, length: u64, block_offset: u64) -> ExtentRow {
     ExtentRow { block: block.block, length: ByteSize::new(length), block_offset: BlockOffset::new(block_offset) }
 }
 
-fn replace_range<V: View>(
-    txn: &mut Transaction<'_, V>,
+fn replace_range(
+    txn: &mut Transaction<'_>,
     content: &ContentEditor,
     splice: &mut Splice,
     offset: u64,

@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::identity::{InvitationRow, KeyHolder, NodeKeyRow, PublicKey};
-use crate::model::{AuditedOperation, Error, Outcome, Reply, Rows, View, key};
+use crate::model::{AuditedOperation, Error, Outcome, Reply, Rows, key};
 use crate::rules::identities;
 use crate::rules::transaction::Transaction;
 
@@ -24,7 +24,7 @@ impl Operation for JoinNode {
         AuditedOperation::internal("JoinNode")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Some(KeyHolder::Invitation { name }) = txn.rows.row(&key::identity(&self.invitation))? else {
             return Err(Error::InvitationOver.into());
         };

@@ -7,7 +7,7 @@ use crate::commands::operation::Operation;
 use crate::commands::remove_replica::RemoveReplica;
 use crate::commands::trim_stripe::TrimStripe;
 use crate::model::margin::Outages;
-use crate::model::{AuditedOperation, Outcome, Reply, SpreadRule, View};
+use crate::model::{AuditedOperation, Outcome, Reply, SpreadRule};
 use crate::rules::margins::{self, Rewrite};
 use crate::rules::transaction::Transaction;
 
@@ -50,7 +50,7 @@ impl Operation for KeepMargin {
         }
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let mut rewrite = None;
         let reply = match &self.step {
             RemovingStep::RemoveReplica(step) => step.apply(txn),

@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, PathRef, Reply, View};
+use crate::model::{AuditedOperation, Outcome, PathRef, Reply};
 use crate::rules::transaction::Transaction;
 use crate::rules::tree;
 
@@ -19,7 +19,7 @@ impl Operation for Link {
         AuditedOperation::change("Link").on(&self.from).and(&self.to)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let row = tree::add_name(txn, &self.from, &self.to)?;
         Ok(Reply::Attributes { attributes: row.attributes(None) })
     }

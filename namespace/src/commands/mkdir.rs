@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::{
-    AuditedOperation, DirectoryRow, Error, InodeBody, Outcome, OwnerAndMode, PathRef, Reply, Rows, View, key, path,
+    AuditedOperation, DirectoryRow, Error, InodeBody, Outcome, OwnerAndMode, PathRef, Reply, Rows, key, path,
 };
 use crate::rules::transaction::Transaction;
 use crate::rules::{bucket, resolve, tree};
@@ -24,7 +24,7 @@ impl Operation for Mkdir {
         AuditedOperation::change("Mkdir").on(&self.place)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { ref place, ownership, parents } = *self;
         tree::check_mode(ownership.mode)?;
         let ownership = txn.caller.ownership(ownership);

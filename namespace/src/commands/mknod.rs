@@ -2,8 +2,7 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::{
-    AuditedOperation, Error, InodeBody, InodeKind, InodeRow, Outcome, OwnerAndMode, PathRef, Reply, SpecialBody, View,
-    path,
+    AuditedOperation, Error, InodeBody, InodeKind, InodeRow, Outcome, OwnerAndMode, PathRef, Reply, SpecialBody, path,
 };
 use crate::rules::transaction::Transaction;
 use crate::rules::tree;
@@ -28,7 +27,7 @@ impl Operation for Mknod {
         AuditedOperation::change("Mknod").on(&self.place)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { ref place, kind, ownership, device } = *self;
         match kind {
             InodeKind::Fifo | InodeKind::Socket if device == 0 => {}

@@ -3,7 +3,7 @@ use types::StripeId;
 
 use crate::commands::operation::Operation;
 use crate::model::stripe::StripeRow;
-use crate::model::{AuditedOperation, BlockLocation, Effect, Error, Outcome, Reply, Rows, StripeError, View, key};
+use crate::model::{AuditedOperation, BlockLocation, Effect, Error, Outcome, Reply, Rows, StripeError, key};
 use crate::rules::transaction::Transaction;
 
 /// Gives a column another home. No replica changes: repair copies or rebuilds the blocks there. Issued by the leader.
@@ -22,7 +22,7 @@ impl Operation for MoveColumn {
         AuditedOperation::internal("MoveColumn")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { stripe, from, to } = *self;
         let key = key::stripe(stripe);
         let mut row: StripeRow = txn.rows.row(&key)?.ok_or(Error::from(StripeError::NotFound(stripe)))?;

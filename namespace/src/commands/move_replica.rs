@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::{BlockId, GenStamp, StorageId};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, BlockLocation, Error, Outcome, Reply, View};
+use crate::model::{AuditedOperation, BlockLocation, Error, Outcome, Reply};
 use crate::rules::replicas;
 use crate::rules::transaction::Transaction;
 
@@ -25,7 +25,7 @@ impl Operation for MoveReplica {
         AuditedOperation::internal("MoveReplica")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { block, generation, source, target } = *self;
         let mut row = replicas::committed(txn, block, generation)?;
         if !row.replicas.contains(&target) {

@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::{BlockId, GenStamp, InodeId, StorageId};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Error, Outcome, Reply, View};
+use crate::model::{AuditedOperation, Error, Outcome, Reply};
 use crate::rules::transaction::Transaction;
 use crate::rules::writer::FileUnderLease;
 
@@ -26,11 +26,11 @@ impl Operation for NextGeneration {
         AuditedOperation::internal("NextGeneration").on(self.inode)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { inode, block, generation, ref survivors } = *self;
         let leased_file = FileUnderLease::of_session(txn, inode)?;
         let mut row = leased_file.current_block(txn, block, generation)?;
-        let (surviving_replicas, stale_replicas) = Transaction::<V>::split(&row, block, survivors)?;
+        let (surviving_replicas, stale_replicas) = Transaction::split(&row, block, survivors)?;
         if surviving_replicas.is_empty() {
             return Err(Error::NotEnoughReplicas { block, finished: 0, needed: 1 }.into());
         }

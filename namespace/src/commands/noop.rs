@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, Reply, View};
+use crate::model::{AuditedOperation, Outcome, Reply};
 use crate::rules::transaction::Transaction;
 
 /// Changes nothing. The first entry of a new leader.
@@ -13,7 +13,7 @@ impl Operation for Noop {
         AuditedOperation::internal("Noop")
     }
 
-    fn apply<V: View>(&self, _: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, _: &mut Transaction<'_>) -> Outcome<Reply> {
         Ok(Reply::Done)
     }
 }

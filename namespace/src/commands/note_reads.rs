@@ -3,7 +3,7 @@ use types::InodeId;
 
 use crate::commands::operation::Operation;
 use crate::model::limits::MAX_NOTED;
-use crate::model::{AuditedOperation, Error, NotedRead, Outcome, PathRef, QueryError, Reply, Right, View};
+use crate::model::{AuditedOperation, Error, NotedRead, Outcome, PathRef, QueryError, Reply, Right};
 use crate::rules::resolve;
 use crate::rules::transaction::Transaction;
 
@@ -20,7 +20,7 @@ impl Operation for NoteReads {
         AuditedOperation::internal("NoteReads")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         if self.reads.len() > MAX_NOTED {
             return Err(Error::TooManyNoted { limit: MAX_NOTED as u32 }.into());
         }

@@ -4,7 +4,7 @@ use types::{ByteSize, ClusterLevel};
 use crate::commands::operation::{Operation, level_3_if, level_4_if};
 use crate::model::{
     AuditedOperation, Error, FileData, FileDestination, HandleRights, InodeBody, NewOpenFile, Outcome, PathRef,
-    QueryError, Reply, Right, View, path,
+    QueryError, Reply, Right, path,
 };
 use crate::rules::transaction::Transaction;
 use crate::rules::tree::{self, NewFileSpec};
@@ -46,7 +46,7 @@ impl Operation for OpenHandle {
         new_operation("OpenHandle").on(&self.place)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let place = &self.place;
         let session = txn.require_session()?;
         let is_writer = self.is_writer.is_some();

@@ -6,7 +6,7 @@ use crate::commands::operation::Operation;
 use crate::model::limits::{MAX_FILE, MAX_JOURNALS};
 use crate::model::{
     AuditedOperation, BlockLocation, Error, FileData, JournalError, JournalRow, NewBlock, Outcome, PathRef, QueryError,
-    Reply, View,
+    Reply,
 };
 use crate::rules::content::ContentEditor;
 use crate::rules::transaction::Transaction;
@@ -26,7 +26,7 @@ impl Operation for OpenJournal {
         AuditedOperation::internal("OpenJournal").on(self.inode)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let inode = self.inode;
         let session = txn.require_session()?;
         let mut content = ContentEditor::load_for_change(txn, &PathRef { base: inode, path: Vec::new() })?;
@@ -49,7 +49,7 @@ impl Operation for OpenJournal {
 }
 
 impl OpenJournal {
-    fn check<V: View>(&self, txn: &Transaction<'_, V>, content: &ContentEditor, session: SessionId) -> Outcome<()> {
+    fn check(&self, txn: &Transaction<'_>, content: &ContentEditor, session: SessionId) -> Outcome<()> {
         let directory = content.home.counted_in(&txn.rows, self.inode)?;
         let reason = if content.file()?.writing {
             "it is open as a stream"

@@ -28,7 +28,7 @@ impl Operation for OpenSession {
         AuditedOperation::internal("OpenSession")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let client = &self.client;
         if client.len() > MAX_TEXT {
             let length = u32::try_from(client.len()).unwrap_or(u32::MAX);

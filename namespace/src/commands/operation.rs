@@ -2,7 +2,7 @@
 
 use types::ClusterLevel;
 
-use crate::model::{AuditedOperation, Outcome, Reply, View};
+use crate::model::{AuditedOperation, Outcome, Reply};
 use crate::rules::transaction::Transaction;
 
 /// A command of the state machine. The log stores its fields.
@@ -17,7 +17,7 @@ pub(crate) trait Operation {
     fn audit(&self) -> AuditedOperation;
 
     /// Applies the command to a transaction. An error discards all its writes.
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply>;
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply>;
 }
 
 /// Returns the result of [`Operation::since_fields`] for a command that may have fields of level 3.
@@ -68,9 +68,9 @@ macro_rules! commands {
                 }
             }
 
-            pub(crate) fn apply<V: $crate::model::view::View>(
+            pub(crate) fn apply(
                 &self,
-                txn: &mut $crate::rules::transaction::Transaction<'_, V>,
+                txn: &mut $crate::rules::transaction::Transaction<'_>,
             ) -> $crate::model::outcome::Outcome<$crate::model::reply::Reply> {
                 match self {
                     $(Self::$name(command) => $crate::commands::operation::Operation::apply(command, txn),)+

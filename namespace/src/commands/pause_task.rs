@@ -4,7 +4,7 @@ use types::ClusterLevel;
 use crate::commands::operation::{Operation, level_3_if};
 use crate::model::background_task::{self, BackgroundTask, PausedTask, PausedTasksRow};
 use crate::model::limits::MAX_JOB_TEXT;
-use crate::model::{AuditedOperation, Outcome, Reply, View, key};
+use crate::model::{AuditedOperation, Outcome, Reply, key};
 use crate::rules::transaction::Transaction;
 
 /// Pauses or resumes a background task. A pause persists across leader changes.
@@ -29,7 +29,7 @@ impl Operation for PauseTask {
         AuditedOperation::internal("PauseTask")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let task = self.task;
         txn.caller.check_superuser(|| task.name().to_owned())?;
         let mut tasks = background_task::paused(&txn.rows)?;

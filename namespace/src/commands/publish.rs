@@ -7,7 +7,7 @@ use crate::model::limits::MAX_INLINE;
 use crate::model::{
     AuditSubject, AuditedOperation, BucketRow, EntryRef, Error, FileData, FileLayout, InlineContent, InodeBody,
     InodeRow, ObjectVersion, Outcome, OwnerAndMode, Publication, PublishedContent, Reply, Rows, SourceObjectRef,
-    StreamSection, View, key,
+    StreamSection, key,
 };
 use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::transaction::Transaction;
@@ -40,7 +40,7 @@ impl Operation for Publish {
         AuditedOperation::change("Publish").on(AuditSubject::key(&self.publication.bucket, &self.publication.key))
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Publication { bucket: name, key, content, etag, properties, attributes, condition, lock } =
             &self.publication;
         let bucket = bucket::open(&txn.rows, txn.caller, name)?;
@@ -95,8 +95,8 @@ fn object_reply(row: &InodeRow, version: Option<ObjectVersion>) -> Outcome<Reply
 
 /// Creates an unlinked file that shares the content of an object. The shared blocks keep their class unless one is
 /// requested.
-fn copy_object<V: View>(
-    txn: &mut Transaction<'_, V>,
+fn copy_object(
+    txn: &mut Transaction<'_>,
     source: &SourceObjectRef,
     ownership: OwnerAndMode,
     (layout, requested_class): (FileLayout, Option<ClassId>),
@@ -125,7 +125,7 @@ fn copy_object<V: View>(
 }
 
 /// Removes the lease and shared row of an unnamed file, and returns its inode for linking.
-fn take_unnamed_file<V: View>(txn: &mut Transaction<'_, V>, leased_file: FileUnderLease) -> Outcome<InodeRow> {
+fn take_unnamed_file(txn: &mut Transaction<'_>, leased_file: FileUnderLease) -> Outcome<InodeRow> {
     let inode: InodeId = leased_file.inode();
     if leased_file.has_name() {
         return Err(Error::AlreadyNamed { inode }.into());
@@ -136,8 +136,8 @@ fn take_unnamed_file<V: View>(txn: &mut Transaction<'_, V>, leased_file: FileUnd
 }
 
 /// Creates the directory for a key that ends with a slash, or makes an existing one explicit.
-fn publish_directory<V: View>(
-    txn: &mut Transaction<'_, V>,
+fn publish_directory(
+    txn: &mut Transaction<'_>,
     bucket: &BucketRow,
     key: &ObjectKey,
     ownership: OwnerAndMode,

@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, ContentTerms, InlineContent, Outcome, PathRef, Reply, View};
+use crate::model::{AuditedOperation, ContentTerms, InlineContent, Outcome, PathRef, Reply};
 use crate::rules::content::ContentEditor;
 use crate::rules::transaction::Transaction;
 
@@ -23,7 +23,7 @@ impl Operation for Punch {
         AuditedOperation::change("Punch").on(&self.place)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { ref place, offset, length, ref terms } = *self;
         let mut editor = ContentEditor::load_for_change(txn, place)?;
         let old_length = editor.file()?.length.get();

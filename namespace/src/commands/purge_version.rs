@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::{InodeId, VersionId};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, PathRef, Reply, View};
+use crate::model::{AuditedOperation, Outcome, PathRef, Reply};
 use crate::rules::transaction::Transaction;
 use crate::rules::versions::import::{BucketDirectory, TransferredKey};
 
@@ -28,7 +28,7 @@ impl Operation for PurgeVersion {
             .and(self.version.to_string())
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let bucket = BucketDirectory::of_owner(&txn.rows, txn.caller, self.bucket)?;
         TransferredKey::open(txn, bucket, &self.key)?.purge(txn, self.version)?;
         Ok(Reply::Done)

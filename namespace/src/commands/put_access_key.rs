@@ -4,7 +4,7 @@ use types::ClusterLevel;
 use crate::commands::operation::Operation;
 use crate::model::identity::KeyHolder;
 use crate::model::limits::MAX_USER_KEYS;
-use crate::model::{AccessKeyRow, AuditedOperation, Error, Outcome, Reply, Rows, View, key};
+use crate::model::{AccessKeyRow, AuditedOperation, Error, Outcome, Reply, Rows, key};
 use crate::rules::transaction::Transaction;
 use crate::rules::{access_keys, identities, users};
 
@@ -26,7 +26,7 @@ impl Operation for PutAccessKey {
         AuditedOperation::change("PutAccessKey").on(self.id.clone())
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { id, row } = self;
         access_keys::check_rights(txn.caller, id)?;
         access_keys::check(id, row)?;

@@ -5,7 +5,7 @@ use crate::commands::operation::{Operation, level_3_if};
 use crate::model::limits::{MAX_EDITS, MAX_FILE};
 use crate::model::{
     AuditedOperation, BlockDone, EncryptionError, Error, ExtentRow, FileData, FileDestination, FileLayout, Outcome,
-    OwnerAndMode, Reply, View, key,
+    OwnerAndMode, Reply, key,
 };
 use crate::rules::transaction::Transaction;
 use crate::rules::tree::{self, NewFileSpec};
@@ -38,7 +38,7 @@ impl Operation for PutBlocks {
         AuditedOperation::change("PutBlocks").on(&self.destination)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { ref destination, ownership, layout, ref blocks, min_replicas, mtime } = *self;
         let length = blocks.iter().try_fold(0_u64, |sum, written_block| sum.checked_add(written_block.length.get()));
         let length = length.unwrap_or(u64::MAX);

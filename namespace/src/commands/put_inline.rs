@@ -5,7 +5,7 @@ use crate::commands::operation::{Operation, level_3_if};
 use crate::model::limits::MAX_INLINE;
 use crate::model::{
     AuditedOperation, Error, FileData, FileDestination, FileLayout, InlineContent, Outcome, OwnerAndMode, Reply,
-    StreamSection, View,
+    StreamSection,
 };
 use crate::rules::transaction::Transaction;
 use crate::rules::tree::{self, NewFileSpec};
@@ -35,7 +35,7 @@ impl Operation for PutInline {
         AuditedOperation::change("PutInline").on(&self.destination)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let length = ByteSize::new(self.content.len() as u64);
         if length > MAX_INLINE {
             return Err(Error::InlineTooLarge { length, limit: MAX_INLINE }.into());

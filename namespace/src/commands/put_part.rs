@@ -6,7 +6,7 @@ use crate::commands::operation::{Operation, level_3_if};
 use crate::model::limits::{MAX_PARTS, MAX_XATTR_VALUE};
 use crate::model::{
     AuditSubject, AuditedOperation, BlockDone, BlockRequirements, Error, FileData, NewPart, Outcome, PartContent,
-    PartRow, Reply, Rows, SourceObjectRef, UploadName, View, key,
+    PartRow, Reply, Rows, SourceObjectRef, UploadName, key,
 };
 use crate::rules::source::{self, SourceObject};
 use crate::rules::transaction::Transaction;
@@ -33,7 +33,7 @@ impl Operation for PutPart {
         AuditedOperation::internal("PutPart").on(AuditSubject::key(&self.upload.bucket, &self.upload.key))
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { upload: ref name, number, ref part } = *self;
         let (bucket, key, upload_row) = upload::find(&txn.rows, txn.caller, name)?;
         upload::check_put(&txn.rows, txn.caller, &bucket, &key)?;
@@ -83,8 +83,8 @@ struct PartExtents {
 }
 
 /// Closes an unnamed file and turns its extents into a part. The file ceases to exist.
-fn from_written_file<V: View>(
-    txn: &mut Transaction<'_, V>,
+fn from_written_file(
+    txn: &mut Transaction<'_>,
     inode: InodeId,
     last_block: Option<&BlockDone>,
     min_replicas: u8,
@@ -114,8 +114,8 @@ fn from_written_file<V: View>(
 }
 
 /// Creates a part that shares the blocks of a range of an object.
-fn from_shared_range<V: View>(
-    txn: &mut Transaction<'_, V>,
+fn from_shared_range(
+    txn: &mut Transaction<'_>,
     source: &SourceObjectRef,
     (offset, length): (u64, u64),
     requirements: BlockRequirements,

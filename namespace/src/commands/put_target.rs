@@ -23,7 +23,7 @@ impl Operation for PutTarget {
         AuditedOperation::change("PutTarget").on(self.row.name.clone()).and(self.row.description.clone())
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         subscriptions::check_operator(txn.caller)?;
         let name = &self.row.name;
         if !is_target_name(name) {

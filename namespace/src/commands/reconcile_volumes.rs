@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::StorageId;
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, Reply, View, key};
+use crate::model::{AuditedOperation, Outcome, Reply, key};
 use crate::rules::transaction::Transaction;
 
 /// Records that the stripes of these volumes were adopted and their replicas compared with a restored state. Issued by the leader.
@@ -17,7 +17,7 @@ impl Operation for ReconcileVolumes {
         AuditedOperation::internal("ReconcileVolumes")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         for volume in &self.volumes {
             txn.mark(key::reconciled_volume(*volume));
         }

@@ -3,7 +3,7 @@ use types::Timestamp;
 
 use crate::commands::operation::Operation;
 use crate::model::backup::BackupsRow;
-use crate::model::{AuditedOperation, Outcome, Reply, View, key};
+use crate::model::{AuditedOperation, Outcome, Reply, key};
 use crate::rules::transaction::Transaction;
 
 /// Records the start or the end of a backup. Issued by the leader.
@@ -19,7 +19,7 @@ impl Operation for RecordBackup {
         AuditedOperation::internal("RecordBackup")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let mut row = BackupsRow::load(&txn.rows)?;
         match self.completed {
             Some(started) => row.completed = row.completed.max(started),

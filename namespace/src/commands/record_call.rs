@@ -4,7 +4,7 @@ use minicbor::{Decode, Encode};
 use types::{ClusterLevel, Timestamp};
 
 use crate::commands::operation::{Operation, level_4_if};
-use crate::model::{AuditedOperation, CallId, Outcome, Reply, View};
+use crate::model::{AuditedOperation, CallId, Outcome, Reply};
 use crate::rules::calls;
 use crate::rules::transaction::Transaction;
 
@@ -32,7 +32,7 @@ impl Operation for RecordCall {
         AuditedOperation::change("RecordCall")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let result = self.value.map_or(Reply::Done, |value| Reply::RecordedValue { value });
         calls::record(txn, self.call, self.until.min(txn.now.saturating_add(MAX_RETENTION)), &result);
         Ok(Reply::Done)

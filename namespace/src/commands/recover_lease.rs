@@ -1,9 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{
-    AuditedOperation, InodeBody, ObservedLeaseHolder, Outcome, PathRef, Reply, Right, Rows, View, path,
-};
+use crate::model::{AuditedOperation, InodeBody, ObservedLeaseHolder, Outcome, PathRef, Reply, Right, Rows, path};
 use crate::rules::resolve;
 use crate::rules::transaction::Transaction;
 use crate::rules::writer::{self, FileUnderLease};
@@ -26,7 +24,7 @@ impl Operation for RecoverLease {
         AuditedOperation::change("RecoverLease").on(&self.place)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let place = &self.place;
         let (_, row) = resolve::find(&txn.rows, txn.caller, place)?;
         let display_path = || path::show(place);

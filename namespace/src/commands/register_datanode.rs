@@ -4,7 +4,7 @@ use types::{ClusterLevel, NodeId};
 use crate::commands::operation::Operation;
 use crate::model::identity::{NodeKeyRow, PublicKey};
 use crate::model::limits::{MAX_STORAGES, MAX_TEXT};
-use crate::model::{AuditedOperation, Error, NodeRow, Outcome, Reply, Rows, View, key};
+use crate::model::{AuditedOperation, Error, NodeRow, Outcome, Reply, Rows, key};
 use crate::rules::transaction::Transaction;
 use crate::rules::{identities, volume_owners};
 
@@ -29,7 +29,7 @@ impl Operation for RegisterDatanode {
         AuditedOperation::internal("RegisterDatanode")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let owner = match &self.key {
             Some(key) => Some(identities::node_with_key(&txn.rows, key)?.ok_or(Error::KeyRevoked)?),
             None => None,

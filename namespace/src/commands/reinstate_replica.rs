@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::{BlockId, GenStamp, StorageId};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Effect, Outcome, Reply, View};
+use crate::model::{AuditedOperation, Effect, Outcome, Reply};
 use crate::rules::replicas;
 use crate::rules::transaction::Transaction;
 
@@ -22,7 +22,7 @@ impl Operation for ReinstateReplica {
         AuditedOperation::internal("ReinstateReplica")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { block, generation, storage } = *self;
         let mut row = replicas::committed(txn, block, generation)?;
         if let Some(location) = replicas::take(&mut row.bad, storage) {

@@ -3,7 +3,7 @@ use types::BlockId;
 
 use crate::commands::operation::Operation;
 use crate::model::limits::MAX_PENDING;
-use crate::model::{AuditedOperation, Error, Outcome, Reply, View};
+use crate::model::{AuditedOperation, Error, Outcome, Reply};
 use crate::rules::pending;
 use crate::rules::transaction::Transaction;
 
@@ -19,7 +19,7 @@ impl Operation for ReleaseBlocks {
         AuditedOperation::internal("ReleaseBlocks")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let blocks = &self.blocks;
         if blocks.len() > MAX_PENDING {
             let count = u32::try_from(blocks.len()).unwrap_or(u32::MAX);

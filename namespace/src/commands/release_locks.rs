@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::InodeId;
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Effect, Error, LockFamily, LockOwner, LocksRow, Outcome, Reply, Rows, View, key};
+use crate::model::{AuditedOperation, Effect, Error, LockFamily, LockOwner, LocksRow, Outcome, Reply, Rows, key};
 use crate::rules::locks;
 use crate::rules::transaction::Transaction;
 
@@ -20,7 +20,7 @@ impl Operation for ReleaseLocks {
         AuditedOperation::internal("ReleaseLocks").on(self.inode)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { inode, owner } = *self;
         let owner = LockOwner { session: txn.require_session()?, owner };
         if locks::delegate_of(&txn.rows, inode)? == Some(owner.session) {

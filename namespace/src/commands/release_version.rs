@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, PathRef, Reply, View};
+use crate::model::{AuditedOperation, Outcome, PathRef, Reply};
 use crate::rules::transaction::Transaction;
 use crate::rules::versions::import::TransferredKey;
 
@@ -17,7 +17,7 @@ impl Operation for ReleaseVersion {
         AuditedOperation::change("ReleaseVersion").on(&self.place)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         if let Some(mut key) = TransferredKey::of_file(txn, &self.place)? {
             key.release(txn)?;
         }

@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::expire_session::end_sessions_of;
 use crate::commands::operation::Operation;
-use crate::model::{AccessKeyRow, AuditedOperation, Error, Outcome, Reply, Rows, View, key};
+use crate::model::{AccessKeyRow, AuditedOperation, Error, Outcome, Reply, Rows, key};
 use crate::rules::access_keys;
 use crate::rules::transaction::Transaction;
 
@@ -18,7 +18,7 @@ impl Operation for RemoveAccessKey {
         AuditedOperation::change("RemoveAccessKey").on(self.id.clone())
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let id = &self.id;
         access_keys::check_rights(txn.caller, id)?;
         let Some(row) = txn.rows.row::<AccessKeyRow>(&key::access_key(id))? else {

@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::limits::MAX_STEP;
-use crate::model::{AuditedOperation, Error, ExpiredFile, Outcome, Reply, View};
+use crate::model::{AuditedOperation, Error, ExpiredFile, Outcome, Reply};
 use crate::rules::transaction::Transaction;
 use crate::rules::ttl;
 
@@ -18,7 +18,7 @@ impl Operation for RemoveAged {
         AuditedOperation::internal("RemoveAged")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let expired = &self.expired;
         if expired.len() > MAX_STEP as usize {
             return Err(Error::TooManyAged { count: expired.len() as u64, limit: MAX_STEP }.into());

@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::{BlockId, GenStamp, StorageId};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Effect, Error, Outcome, Reply, StripeError, View};
+use crate::model::{AuditedOperation, Effect, Error, Outcome, Reply, StripeError};
 use crate::rules::replicas;
 use crate::rules::transaction::Transaction;
 
@@ -23,7 +23,7 @@ impl Operation for RemoveReplica {
         AuditedOperation::internal("RemoveReplica")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { block, generation, storage } = *self;
         let mut row = replicas::committed(txn, block, generation)?;
         if row.stripe.is_some() && row.replicas.iter().any(|location| location.storage == storage) {

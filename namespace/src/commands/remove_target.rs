@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, NotificationError, Outcome, Reply, View, key};
+use crate::model::{AuditedOperation, NotificationError, Outcome, Reply, key};
 use crate::rules::feeds::subscriptions;
 use crate::rules::transaction::Transaction;
 
@@ -20,7 +20,7 @@ impl Operation for RemoveTarget {
         AuditedOperation::change("RemoveTarget").on(self.name.clone())
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         subscriptions::check_operator(txn.caller)?;
         subscriptions::require_target(&txn.rows, &self.name)?;
         for row in subscriptions::all(&txn.rows)?.into_iter().filter(|row| row.target == self.name) {

@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, PathRef, Reply, View, path};
+use crate::model::{AuditedOperation, Outcome, PathRef, Reply, path};
 use crate::rules::transaction::Transaction;
 use crate::rules::{resolve, xattr};
 
@@ -20,7 +20,7 @@ impl Operation for RemoveXattr {
         AuditedOperation::change("RemoveXattr").on(&self.place)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let (location, mut row) = resolve::find_inode(&txn.rows, txn.caller, &self.place)?;
         xattr::remove(txn, &mut row, &self.name, || path::show(&self.place))?;
         xattr::save(txn, &location, row)?;

@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, PathRef, Reply, View};
+use crate::model::{AuditedOperation, Outcome, PathRef, Reply};
 use crate::rules::transaction::Transaction;
 use crate::rules::tree;
 
@@ -22,7 +22,7 @@ impl Operation for Rename {
         AuditedOperation::change("Rename").on(&self.from).and(&self.to)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         tree::rename(txn, &self.from, &self.to, self.overwrite)?;
         Ok(Reply::Done)
     }

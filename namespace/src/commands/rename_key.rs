@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::{
-    AuditSubject, AuditedOperation, Error, InodeBody, InodeRow, KeyRename, Outcome, Reply, Rows, VersionError, View,
+    AuditSubject, AuditedOperation, Error, InodeBody, InodeRow, KeyRename, Outcome, Reply, Rows, VersionError,
 };
 use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::transaction::Transaction;
@@ -23,7 +23,7 @@ impl Operation for RenameKey {
         AuditedOperation::change("RenameKey").on(AuditSubject::key(bucket, from)).and(AuditSubject::key(bucket, to))
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let KeyRename { bucket: name, from, to, from_condition, to_condition } = &self.rename;
         let bucket = bucket::open(&txn.rows, txn.caller, name)?;
         if changes::versioning_of(txn, &bucket)?.is_some() {

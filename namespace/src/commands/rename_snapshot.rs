@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, PathRef, Reply, View};
+use crate::model::{AuditedOperation, Outcome, PathRef, Reply};
 use crate::rules::snapshots::SnapshotDirectory;
 use crate::rules::transaction::Transaction;
 
@@ -21,7 +21,7 @@ impl Operation for RenameSnapshot {
         AuditedOperation::change("RenameSnapshot").on(&self.place).and(format!("{} -> {}", self.from, self.to))
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let mut directory = SnapshotDirectory::of_owner(&txn.rows, txn.caller, &self.place)?;
         let row = directory.changeable(&txn.rows, txn.caller, &self.from)?;
         if self.from != self.to {

@@ -7,7 +7,7 @@ use types::{BlockOffset, ByteSize, Timestamp};
 use crate::commands::operation::Operation;
 use crate::model::{
     AuditedOperation, BlockDone, BlockRow, ContentTerms, Error, ExtentRow, JournalError, JournalRecord, LeaseRow,
-    Outcome, Reply, Rows, View, key,
+    Outcome, Reply, Rows, key,
 };
 use crate::rules::content::ContentEditor;
 use crate::rules::transaction::Transaction;
@@ -37,7 +37,7 @@ impl Operation for ReplayJournal {
         AuditedOperation::internal("ReplayJournal").on(self.recovered.block.inode())
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let BlockDone { block, generation: given, .. } = self.recovered;
         let journal = journals::held_by(&txn.rows, block, LeaseRow::RECOVERY)?;
         let row: BlockRow = txn.rows.require(&key::block(block))?;
@@ -75,9 +75,9 @@ impl ReplayJournal {
         Ok(extents.filter(|_| is_bounded).ok_or(JournalError::BadRecords { inode: block.inode() })?)
     }
 
-    fn commit_block<V: View>(&self, txn: &mut Transaction<'_, V>, row: BlockRow) -> Outcome<()> {
+    fn commit_block(&self, txn: &mut Transaction<'_>, row: BlockRow) -> Outcome<()> {
         let BlockDone { block, generation, length, ref replicas } = self.recovered;
-        let (replicas, left_out) = Transaction::<V>::split(&row, block, replicas)?;
+        let (replicas, left_out) = Transaction::split(&row, block, replicas)?;
         if replicas.is_empty() {
             return Err(Error::NotEnoughReplicas { block, finished: 0, needed: 1 }.into());
         }
@@ -88,9 +88,9 @@ impl ReplayJournal {
         Ok(())
     }
 
-    fn insert<V: View>(
+    fn insert(
         &self,
-        txn: &mut Transaction<'_, V>,
+        txn: &mut Transaction<'_>,
         mut content: ContentEditor,
         extents: &[(u64, ExtentRow)],
     ) -> Outcome<()> {

@@ -20,7 +20,7 @@ impl Operation for ReplicasDeleted {
         AuditedOperation::internal("ReplicasDeleted")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         for replica in &self.replicas {
             let key = key::removal(self.storage, replica);
             if txn.rows.get(&key)?.is_none() {

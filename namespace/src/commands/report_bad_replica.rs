@@ -3,7 +3,7 @@ use types::{BlockId, GenStamp, StorageId};
 
 use crate::commands::operation::Operation;
 use crate::model::incident::IncidentKind;
-use crate::model::{AuditedOperation, Effect, Outcome, Reply, View};
+use crate::model::{AuditedOperation, Effect, Outcome, Reply};
 use crate::rules::transaction::Transaction;
 use crate::rules::{incidents, replicas};
 
@@ -24,7 +24,7 @@ impl Operation for ReportBadReplica {
         AuditedOperation::internal("ReportBadReplica")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let block = self.block;
         let mut row = replicas::committed(txn, block, self.generation)?;
         let Some(location) = replicas::take(&mut row.replicas, self.storage) else { return Ok(Reply::Done) };

@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::incident::IncidentKind;
-use crate::model::{AuditedOperation, Outcome, Reply, View};
+use crate::model::{AuditedOperation, Outcome, Reply};
 use crate::rules::incidents;
 use crate::rules::transaction::Transaction;
 
@@ -24,7 +24,7 @@ impl Operation for ReportLostWrites {
         AuditedOperation::internal("ReportLostWrites")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         txn.caller.check_superuser(|| "incidents".to_owned())?;
         incidents::record(txn, IncidentKind::LostWrites, (self.client.clone(), self.paths.clone()), self.count)?;
         Ok(Reply::Done)

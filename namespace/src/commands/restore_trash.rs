@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::TrashId;
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, DirectoryRow, InodeBody, Outcome, PathRef, Reply, Rows, View, key};
+use crate::model::{AuditedOperation, DirectoryRow, InodeBody, Outcome, PathRef, Reply, Rows, key};
 use crate::rules::transaction::Transaction;
 use crate::rules::trash;
 
@@ -31,7 +31,7 @@ impl Operation for RestoreTrash {
         }
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let row = trash::restore(txn, (self.uid, self.item), self.to.as_ref(), self.parents)?;
         let directory = match row.body {
             InodeBody::Directory => Some(txn.rows.require::<DirectoryRow>(&key::directory(row.inode))?),

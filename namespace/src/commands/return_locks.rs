@@ -3,9 +3,7 @@ use types::InodeId;
 use types::lock_delegation::{DelegatedLockTable, LockRefusal, MAX_DELEGATED_LOCKS};
 
 use crate::commands::operation::Operation;
-use crate::model::{
-    AuditedOperation, Effect, Error, HeldLock, LockFamily, LockRequest, LocksRow, Outcome, Reply, View,
-};
+use crate::model::{AuditedOperation, Effect, Error, HeldLock, LockFamily, LockRequest, LocksRow, Outcome, Reply};
 use crate::rules::locks;
 use crate::rules::transaction::Transaction;
 
@@ -24,7 +22,7 @@ impl Operation for ReturnLocks {
         AuditedOperation::internal("ReturnLocks").on(self.inode)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let inode = self.inode;
         let session = txn.require_session()?;
         if locks::delegate_of(&txn.rows, inode)? != Some(session) {

@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::SessionId;
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, Reply, View};
+use crate::model::{AuditedOperation, Outcome, Reply};
 use crate::rules::delegations;
 use crate::rules::transaction::Transaction;
 
@@ -19,7 +19,7 @@ impl Operation for RevokeDelegations {
         AuditedOperation::internal("RevokeDelegations")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         delegations::revoke(txn, self.session)?;
         Ok(Reply::Done)
     }

@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::named_key::{KeyVersionId, KeyVersionRow, WrappedSecret};
-use crate::model::{AuditedOperation, Outcome, Reply, Rows, View, key};
+use crate::model::{AuditedOperation, Outcome, Reply, Rows, key};
 use crate::rules::named_keys;
 use crate::rules::transaction::Transaction;
 
@@ -19,7 +19,7 @@ impl Operation for RewrapKeys {
         AuditedOperation::internal("RewrapKeys")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         named_keys::check_manager(txn)?;
         for ((id, version), wrapped) in &self.versions {
             let key = key::key_version(*id, *version);

@@ -3,7 +3,7 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::named_key::{KeyVersionRow, MAX_VERSIONS, NamedKeyRow, WrappedSecret};
-use crate::model::{AuditedOperation, NamedKeyError, Outcome, Reply, View, key};
+use crate::model::{AuditedOperation, NamedKeyError, Outcome, Reply, key};
 use crate::rules::named_keys;
 use crate::rules::transaction::Transaction;
 
@@ -27,7 +27,7 @@ impl Operation for RotateNamedKey {
         AuditedOperation::internal("RotateNamedKey")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { key: id, version, wrapped, token } = self.clone();
         let row = named_keys::load_for_change(txn, id)?;
         if version.checked_sub(1) != row.active_version {

@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::InodeId;
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, PathRef, Reply, View};
+use crate::model::{AuditedOperation, Outcome, PathRef, Reply};
 use crate::rules::snapshots::{SnapshotDirectory, schedule};
 use crate::rules::transaction::Transaction;
 
@@ -22,7 +22,7 @@ impl Operation for RunSnapshotSchedule {
         AuditedOperation::internal("RunSnapshotSchedule").on(self.directory)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let place = PathRef { base: self.directory, path: Vec::new() };
         let mut directory = SnapshotDirectory::of_owner(&txn.rows, txn.caller, &place)?;
         let taken = schedule::run(txn, &mut directory, self.every_nanos)?;

@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::limits::{MAX_SCHEDULES, MIN_SNAPSHOT_INTERVAL};
-use crate::model::{AuditedOperation, Outcome, PathRef, Reply, SnapshotError, SnapshotSchedule, View};
+use crate::model::{AuditedOperation, Outcome, PathRef, Reply, SnapshotError, SnapshotSchedule};
 use crate::rules::snapshots::SnapshotDirectory;
 use crate::rules::transaction::Transaction;
 
@@ -23,7 +23,7 @@ impl Operation for ScheduleSnapshots {
         AuditedOperation::change("ScheduleSnapshots").on(&self.place)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { every_nanos, keep, .. } = *self;
         let mut directory = SnapshotDirectory::of_owner(&txn.rows, txn.caller, &self.place)?;
         let invalid = |reason: String| SnapshotError::InvalidSchedule { place: directory.place.clone(), reason };

@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditSubject, AuditedOperation, Outcome, Reply, View};
+use crate::model::{AuditSubject, AuditedOperation, Outcome, Reply};
 use crate::rules::bucket;
 use crate::rules::transaction::Transaction;
 use crate::rules::versions::sealing;
@@ -18,7 +18,7 @@ impl Operation for SealObjects {
         AuditedOperation::internal("SealObjects").on(AuditSubject::bucket(&self.bucket))
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let bucket = bucket::open(&txn.rows, txn.caller, &self.bucket)?;
         Ok(Reply::Step { more: sealing::step(txn, &self.bucket, bucket)? })
     }

@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, FileVersion, Outcome, PathRef, Reply, View};
+use crate::model::{AuditedOperation, FileVersion, Outcome, PathRef, Reply};
 use crate::rules::transaction::Transaction;
 use crate::rules::versions::import::TransferredKey;
 
@@ -23,7 +23,7 @@ impl Operation for SealVersion {
         AuditedOperation::change("SealVersion").on(&self.place)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Some(mut key) = TransferredKey::of_file(txn, &self.place)? else { return Ok(Reply::Done) };
         match self.original {
             Some(original) => key.seal_as(txn, original, self.renumbers)?,

@@ -7,7 +7,7 @@ use crate::commands::operation::Operation;
 use crate::model::limits::MAX_BLOCKS_CHANGED;
 use crate::model::{
     AttrChange, AuditedOperation, BlockRow, BlockState, DirectoryRow, Effect, Error, ExtentRow, InodeBody, InodeRow,
-    Outcome, PathRef, Reply, Rows, TimeKind, UsageChange, View, codec, key, path,
+    Outcome, PathRef, Reply, Rows, TimeKind, UsageChange, codec, key, path,
 };
 use crate::rules::home::InodeLocation;
 use crate::rules::snapshots::holders;
@@ -28,7 +28,7 @@ impl Operation for SetAttr {
         AuditedOperation::change("SetAttr").on(&self.place)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { place, change } = self;
         let (location, mut row) = resolve::find_inode(&txn.rows, txn.caller, place)?;
         txn.caller.check_attributes(&row, change, || path::show(place))?;
@@ -84,8 +84,8 @@ fn requested_times(change: &AttrChange, now: Timestamp) -> (Option<Timestamp>, O
     (change.atime.or(now_if_requested(TimeKind::Access)), change.mtime.or(now_if_requested(TimeKind::Modification)))
 }
 
-fn change_replication<V: View>(
-    txn: &mut Transaction<'_, V>,
+fn change_replication(
+    txn: &mut Transaction<'_>,
     place: &PathRef,
     location: &InodeLocation,
     row: &mut InodeRow,
@@ -120,8 +120,8 @@ fn change_replication<V: View>(
 }
 
 /// Returns the blocks of a file, each with the number of bytes that its extents refer to.
-fn referenced_bytes<V: View>(
-    txn: &Transaction<'_, V>,
+fn referenced_bytes(
+    txn: &Transaction<'_>,
     inode: InodeId,
     place: impl FnOnce() -> String,
 ) -> Outcome<BTreeMap<BlockId, u64>> {

@@ -3,7 +3,7 @@ use types::storage_class::ClassId;
 
 use crate::commands::operation::Operation;
 use crate::model::class::ClassTable;
-use crate::model::{AuditedOperation, Error, Outcome, Reply, View, key};
+use crate::model::{AuditedOperation, Error, Outcome, Reply, key};
 use crate::rules::transaction::Transaction;
 
 /// Sets the storage class of all blocks that name none, including existing ones. Requires the superuser.
@@ -19,7 +19,7 @@ impl Operation for SetDefaultClass {
         AuditedOperation::internal("SetDefaultClass")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         txn.caller.check_superuser(|| "the default storage class".to_owned())?;
         let table = ClassTable::load(&txn.rows)?;
         table.check(self.class).map_err(Error::from)?;

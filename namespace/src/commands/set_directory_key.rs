@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::named_key::NamedKeyRow;
-use crate::model::{AuditedOperation, DirectoryRow, InodeBody, Outcome, PathRef, Reply, Rows, View, key, path};
+use crate::model::{AuditedOperation, DirectoryRow, InodeBody, Outcome, PathRef, Reply, Rows, key, path};
 use crate::rules::transaction::Transaction;
 use crate::rules::{directory_settings, file_keys, key_access, resolve};
 
@@ -22,7 +22,7 @@ impl Operation for SetDirectoryKey {
         AuditedOperation::change("SetDirectoryKey").on(&self.place).and(self.name.clone().unwrap_or_default())
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let place = &self.place;
         let (_, row) = resolve::find(&txn.rows, txn.caller, place)?;
         if row.body != InodeBody::Directory {

@@ -3,7 +3,7 @@ use types::ClusterLevel;
 
 use crate::commands::operation::{Operation, level_3_if};
 use crate::model::{
-    AuditedOperation, DirectoryRow, DirectorySetting, InodeBody, Outcome, PathRef, Reply, Rows, View, key, path,
+    AuditedOperation, DirectoryRow, DirectorySetting, InodeBody, Outcome, PathRef, Reply, Rows, key, path,
 };
 use crate::rules::transaction::Transaction;
 use crate::rules::{classes, directory_settings, resolve, tree};
@@ -27,7 +27,7 @@ impl Operation for SetDirectoryPolicy {
         AuditedOperation::change("SetDirectoryPolicy").on(&self.place)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let place = &self.place;
         let (_, row) = resolve::find(&txn.rows, txn.caller, place)?;
         txn.caller.check_superuser(|| path::show(place))?;

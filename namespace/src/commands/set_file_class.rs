@@ -3,7 +3,7 @@ use types::storage_class::ClassId;
 
 use crate::commands::operation::Operation;
 use crate::model::limits::MAX_RECLASSIFIED;
-use crate::model::{AuditedOperation, Error, InodeBody, Outcome, PathRef, Reply, StorageClassError, View, path};
+use crate::model::{AuditedOperation, Error, InodeBody, Outcome, PathRef, Reply, StorageClassError, path};
 use crate::rules::transaction::Transaction;
 use crate::rules::{classes, resolve};
 
@@ -26,7 +26,7 @@ impl Operation for SetFileClass {
         AuditedOperation::change("SetFileClass").on(&self.place)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { ref place, class, offset } = *self;
         let (home, mut row) = resolve::find_inode(&txn.rows, txn.caller, place)?;
         let InodeBody::File(file) = &row.body else { return Err(resolve::not_a_file(place, &row)?.into()) };

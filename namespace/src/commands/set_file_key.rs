@@ -6,7 +6,7 @@ use crate::commands::operation::Operation;
 use crate::model::named_key::NamedKeyRow;
 use crate::model::{
     Attribute, AuditedOperation, ContentRevision, Error, FileData, InlineContent, Outcome, PathRef, Reply, StoredValue,
-    StreamPosition, StreamSection, View,
+    StreamPosition, StreamSection,
 };
 use crate::rules::transaction::Transaction;
 use crate::rules::{key_access, open_for_writing, resolve, xattr};
@@ -36,7 +36,7 @@ impl Operation for SetFileKey {
         AuditedOperation::internal("SetFileKey").on(self.revision.inode)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let ContentRevision { inode, changes } = self.revision;
         let place = inode.to_string();
         let (location, mut row) =

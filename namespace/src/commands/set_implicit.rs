@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, PathRef, Reply, View, path};
+use crate::model::{AuditedOperation, Outcome, PathRef, Reply, path};
 use crate::rules::transaction::Transaction;
 use crate::rules::{bucket, snapshots};
 
@@ -19,7 +19,7 @@ impl Operation for SetImplicit {
         AuditedOperation::change("SetImplicit").on(&self.place)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let row = snapshots::find_directory(&txn.rows, txn.caller, &self.place)?;
         txn.caller.check_owner(&row, || path::show(&self.place))?;
         bucket::set_implicit(txn, row.inode, self.is_implicit)?;

@@ -3,7 +3,7 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::named_key::{KeyChoosers, NamedKeyRow};
-use crate::model::{AuditedOperation, Error, Outcome, Reply, View, key};
+use crate::model::{AuditedOperation, Error, Outcome, Reply, key};
 use crate::rules::named_keys;
 use crate::rules::transaction::Transaction;
 
@@ -22,7 +22,7 @@ impl Operation for SetKeyChoosers {
         AuditedOperation::internal("SetKeyChoosers")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let row = named_keys::load_for_change(txn, self.key)?;
         self.choosers.check().map_err(Error::from)?;
         txn.put(key::named_key(self.key), &NamedKeyRow { choosers: self.choosers.clone(), ..row });

@@ -3,7 +3,7 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::named_key::NamedKeyState;
-use crate::model::{AuditedOperation, NamedKeyError, Outcome, Reply, View, key};
+use crate::model::{AuditedOperation, NamedKeyError, Outcome, Reply, key};
 use crate::rules::named_keys;
 use crate::rules::transaction::Transaction;
 
@@ -26,7 +26,7 @@ impl Operation for SetKeyState {
         AuditedOperation::internal("SetKeyState")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let mut row = named_keys::load_for_change(txn, self.key)?;
         if self.revision.is_some_and(|revision| revision != row.revision()) {
             return named_keys::refuse(NamedKeyError::Outdated);

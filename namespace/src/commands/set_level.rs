@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::ClusterLevel;
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, Reply, View};
+use crate::model::{AuditedOperation, Outcome, Reply};
 use crate::rules::transaction::Transaction;
 use crate::rules::{replica_index, users};
 
@@ -20,7 +20,7 @@ impl Operation for SetLevel {
         AuditedOperation::internal("SetLevel")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         txn.caller.check_superuser(|| "the cluster level".to_owned())?;
         if txn.level() < ClusterLevel::SIGN_ON && self.level >= ClusterLevel::SIGN_ON {
             users::index_all(txn)?;

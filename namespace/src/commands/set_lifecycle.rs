@@ -3,7 +3,7 @@ use types::lifecycle::{self, LifecycleRule};
 
 use crate::commands::operation::Operation;
 use crate::model::class::ClassTable;
-use crate::model::{AuditSubject, AuditedOperation, Error, LifecycleRow, Outcome, Reply, VersionError, View, key};
+use crate::model::{AuditSubject, AuditedOperation, Error, LifecycleRow, Outcome, Reply, VersionError, key};
 use crate::rules::transaction::Transaction;
 use crate::rules::{bucket, versions};
 
@@ -21,7 +21,7 @@ impl Operation for SetLifecycle {
         AuditedOperation::change("SetLifecycle").on(AuditSubject::bucket(&self.bucket))
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let directory = bucket::open(&txn.rows, txn.caller, &self.bucket)?.inode;
         versions::check_bucket_owner(&txn.rows, txn.caller, directory, &self.bucket)?;
         lifecycle::validate(&self.rules)

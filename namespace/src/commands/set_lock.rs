@@ -6,7 +6,7 @@ use crate::commands::operation::Operation;
 use crate::model::limits::{MAX_LOCKS_OF_INODE, MAX_LOCKS_OF_SESSION};
 use crate::model::{
     AuditedOperation, Effect, Error, LockFamily, LockKind, LockOwner, LockRange, LockRequest, Outcome, PathRef, Reply,
-    Right, Rows, SessionRow, View, key,
+    Right, Rows, SessionRow, key,
 };
 use crate::rules::transaction::Transaction;
 use crate::rules::{locks, resolve};
@@ -30,7 +30,7 @@ impl Operation for SetLock {
         AuditedOperation::internal("SetLock").on(self.inode)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { inode, request, .. } = *self;
         let session = txn.require_session()?;
         let owner = LockOwner { session, owner: request.owner };
@@ -82,7 +82,7 @@ impl Operation for SetLock {
 }
 
 /// Fails unless the caller could open the file in the mode that the lock requires.
-fn check_right<V: View>(txn: &Transaction<'_, V>, inode: InodeId, family: LockFamily, kind: LockKind) -> Outcome<()> {
+fn check_right(txn: &Transaction<'_>, inode: InodeId, family: LockFamily, kind: LockKind) -> Outcome<()> {
     let place = PathRef { base: inode, path: Vec::new() };
     let (_, row) = resolve::find_inode(&txn.rows, txn.caller, &place)?;
     let check = |right| txn.caller.check(&row, right, || inode.to_string());

@@ -7,7 +7,7 @@ use types::{InodeId, SubscriptionId};
 use crate::commands::operation::Operation;
 use crate::model::limits::{MAX_SUBSCRIPTIONS, MAX_SUBSCRIPTIONS_OF_USER};
 use crate::model::notification::{SelectionRow, SubscriptionRow};
-use crate::model::{AuditSubject, AuditedOperation, NotificationError, Outcome, Reply, View, key};
+use crate::model::{AuditSubject, AuditedOperation, NotificationError, Outcome, Reply, key};
 use crate::rules::feeds::subscriptions;
 use crate::rules::transaction::Transaction;
 use crate::rules::{access, bucket, feeds, versions};
@@ -26,7 +26,7 @@ impl Operation for SetNotificationRules {
         AuditedOperation::change("SetNotificationRules").on(AuditSubject::bucket(&self.bucket))
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let directory = bucket::open(&txn.rows, txn.caller, &self.bucket)?.inode;
         versions::check_bucket_owner(&txn.rows, txn.caller, directory, &self.bucket)?;
         notification::validate(&self.rules)
@@ -53,12 +53,7 @@ impl Operation for SetNotificationRules {
 }
 
 impl SetNotificationRules {
-    fn subscribe<V: View>(
-        &self,
-        txn: &mut Transaction<'_, V>,
-        directory: InodeId,
-        target: &str,
-    ) -> Outcome<SubscriptionId> {
+    fn subscribe(&self, txn: &mut Transaction<'_>, directory: InodeId, target: &str) -> Outcome<SubscriptionId> {
         let target = subscriptions::require_target(&txn.rows, target)?.name;
         let owner = access::directory_entry(&txn.rows, directory)?.0.uid;
         let others = subscriptions::all(&txn.rows)?;

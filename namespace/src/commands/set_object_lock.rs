@@ -3,7 +3,7 @@ use types::VersionId;
 use types::versioning::Versioning;
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditSubject, AuditedOperation, Error, LockChange, Outcome, Reply, View};
+use crate::model::{AuditSubject, AuditedOperation, Error, LockChange, Outcome, Reply};
 use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::transaction::Transaction;
 use crate::rules::versions::{self, KeyVersions, changes, lock};
@@ -32,7 +32,7 @@ impl Operation for SetObjectLock {
         AuditedOperation::change(name).on(AuditSubject::key(&self.bucket, &self.key))
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let bucket = bucket::open(&txn.rows, txn.caller, &self.bucket)?;
         let key = ObjectKey::parse(&self.bucket, &self.key)?;
         versions::check_bucket_owner(&txn.rows, txn.caller, bucket.inode, &self.bucket)?;

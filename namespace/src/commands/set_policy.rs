@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::limits::MAX_JOB_TEXT;
-use crate::model::{AuditedOperation, Error, Outcome, Policy, PolicyRow, PolicyValue, Reply, View, key, policy};
+use crate::model::{AuditedOperation, Error, Outcome, Policy, PolicyRow, PolicyValue, Reply, key, policy};
 use crate::rules::transaction::Transaction;
 
 /// Sets a cluster-wide policy, or clears it so that the leader's configuration applies again.
@@ -23,7 +23,7 @@ impl Operation for SetPolicy {
         AuditedOperation::internal("SetPolicy")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { policy, value, .. } = *self;
         txn.caller.check_superuser(|| policy.name().to_owned())?;
         let mut values = policy::set(&txn.rows)?;

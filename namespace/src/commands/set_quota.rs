@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, DirectoryRow, InodeBody, Outcome, PathRef, Quota, Reply, Rows, View, key, path};
+use crate::model::{AuditedOperation, DirectoryRow, InodeBody, Outcome, PathRef, Quota, Reply, Rows, key, path};
 use crate::rules::resolve;
 use crate::rules::transaction::Transaction;
 
@@ -20,7 +20,7 @@ impl Operation for SetQuota {
         AuditedOperation::change("SetQuota").on(&self.place)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let place = &self.place;
         let (_, row) = resolve::find(&txn.rows, txn.caller, place)?;
         txn.caller.check_superuser(|| path::show(place))?;

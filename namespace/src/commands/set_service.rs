@@ -3,7 +3,7 @@ use types::NodeId;
 
 use crate::commands::operation::Operation;
 use crate::model::{
-    AuditedOperation, Error, JobPlan, JobState, NodeRow, Outcome, Reply, Rows, ServiceState, View, key, rows,
+    AuditedOperation, Error, JobPlan, JobState, NodeRow, Outcome, Reply, Rows, ServiceState, key, rows,
 };
 use crate::rules::jobs::{self, NewJob};
 use crate::rules::transaction::Transaction;
@@ -29,7 +29,7 @@ impl Operation for SetService {
         AuditedOperation::change("SetService").on(self.node.to_string())
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { node, service, only_if, .. } = *self;
         let operator = self.by.as_deref();
         let row: NodeRow = txn.rows.row(&key::node(node))?.ok_or(Error::UnknownNode { node })?;
@@ -62,12 +62,7 @@ impl Operation for SetService {
     }
 }
 
-fn end_job<V: View>(
-    txn: &mut Transaction<'_, V>,
-    node: NodeId,
-    service: ServiceState,
-    operator: Option<&str>,
-) -> Outcome<()> {
+fn end_job(txn: &mut Transaction<'_>, node: NodeId, service: ServiceState, operator: Option<&str>) -> Outcome<()> {
     for (job, row) in jobs::conflicting(txn, &JobPlan::Decommission { node })? {
         let (state, result) = match (service, operator) {
             (ServiceState::Decommissioned, _) => {

@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::SnapshotId;
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, PathRef, Reply, Standby, View};
+use crate::model::{AuditedOperation, Outcome, PathRef, Reply, Standby};
 use crate::rules::snapshots::SnapshotDirectory;
 use crate::rules::transaction::Transaction;
 
@@ -26,7 +26,7 @@ impl Operation for SetStandby {
         AuditedOperation::change(if self.is_standby { "BeginMirrorRound" } else { "EndStandby" }).on(&self.place)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { has_classes, has_own_quota, .. } = *self;
         let mut directory = SnapshotDirectory::of_owner(&txn.rows, txn.caller, &self.place)?;
         let continued = directory.settings.standby.filter(|old| old.has_classes || !has_classes);

@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, Reply, View};
+use crate::model::{AuditedOperation, Outcome, Reply};
 use crate::rules::transaction::Transaction;
 
 /// Sets or clears the group whose members are superusers.
@@ -17,7 +17,7 @@ impl Operation for SetSupergroup {
         AuditedOperation::change("SetSupergroup").on(group)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         txn.caller.check_superuser(|| "the supergroup".to_owned())?;
         txn.set_supergroup(self.gid);
         Ok(Reply::Done)

@@ -4,7 +4,7 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::limits::MIN_TTL;
-use crate::model::{AuditedOperation, DirectoryRow, Error, InodeBody, Outcome, PathRef, Reply, Rows, View, key, path};
+use crate::model::{AuditedOperation, DirectoryRow, Error, InodeBody, Outcome, PathRef, Reply, Rows, key, path};
 use crate::rules::transaction::Transaction;
 use crate::rules::{directory_settings, resolve};
 
@@ -23,7 +23,7 @@ impl Operation for SetTtl {
         AuditedOperation::change("SetTtl").on(&self.place)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let place = &self.place;
         let (_, row) = resolve::find(&txn.rows, txn.caller, place)?;
         txn.caller.check_owner(&row, || path::show(place))?;

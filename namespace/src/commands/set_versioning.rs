@@ -3,7 +3,7 @@ use types::versioning::Versioning;
 
 use crate::commands::operation::Operation;
 use crate::model::{
-    AuditSubject, AuditedOperation, DirectoryProtection, DirectoryRow, Outcome, Reply, Rows, VersionError, View, key,
+    AuditSubject, AuditedOperation, DirectoryProtection, DirectoryRow, Outcome, Reply, Rows, VersionError, key,
 };
 use crate::rules::transaction::Transaction;
 use crate::rules::versions::sealing;
@@ -23,7 +23,7 @@ impl Operation for SetVersioning {
         AuditedOperation::change("SetVersioning").on(AuditSubject::bucket(&self.bucket))
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let name = self.bucket.clone();
         let bucket = bucket::open(&txn.rows, txn.caller, &name)?;
         let inode = bucket.inode;

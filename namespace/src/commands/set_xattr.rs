@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::ciphertext::is_encrypted_xattr;
-use crate::model::{AuditedOperation, Outcome, PathRef, Reply, StreamSection, View, XattrMode, path};
+use crate::model::{AuditedOperation, Outcome, PathRef, Reply, StreamSection, XattrMode, path};
 use crate::rules::transaction::Transaction;
 use crate::rules::{resolve, xattr};
 
@@ -27,7 +27,7 @@ impl Operation for SetXattr {
         AuditedOperation::change("SetXattr").on(&self.place)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let (location, mut row) = resolve::find_inode(&txn.rows, txn.caller, &self.place)?;
         xattr::set(txn, &mut row, &self.name, &self.value, self.mode, || path::show(&self.place))?;
         xattr::check_not_mark(txn, &self.name, || path::show(&self.place))?;

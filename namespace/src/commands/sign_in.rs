@@ -3,7 +3,7 @@ use types::Timestamp;
 
 use crate::commands::operation::Operation;
 use crate::model::sign_on::{AccountSource, ClaimedGroups, Enrollment, LoginTerms, Subject};
-use crate::model::{AuditedOperation, Error, Outcome, Principal, Reply, Rows, UserRow, View, key};
+use crate::model::{AuditedOperation, Error, Outcome, Principal, Reply, Rows, UserRow, key};
 use crate::rules::transaction::Transaction;
 use crate::rules::{account_ids, groups, logins, users};
 
@@ -37,7 +37,7 @@ impl Operation for SignIn {
         AuditedOperation::internal("SignIn")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         txn.caller.check_superuser(|| "a sign-in".to_owned())?;
         users::check_subject(&self.subject)?;
         let source = AccountSource::Provider { name: self.subject.provider.clone() };
@@ -59,7 +59,7 @@ impl Operation for SignIn {
 
 impl SignIn {
     /// Returns the user of a first sign-in, which is not stored yet.
-    fn enroll<V: View>(&self, txn: &mut Transaction<'_, V>, source: &AccountSource) -> Outcome<(String, UserRow)> {
+    fn enroll(&self, txn: &mut Transaction<'_>, source: &AccountSource) -> Outcome<(String, UserRow)> {
         let Subject { provider, id } = self.subject.clone();
         let Some(enrollment @ (Enrollment::Create { name } | Enrollment::Link { name })) = &self.enrollment else {
             return Err(Error::UnknownSubject { provider, id }.into());

@@ -3,7 +3,7 @@ use minicbor::{Decode, Encode};
 use crate::commands::expire_session::end_sessions_of;
 use crate::commands::operation::Operation;
 use crate::model::identity::PublicKey;
-use crate::model::{AuditedOperation, Outcome, Reply, View};
+use crate::model::{AuditedOperation, Outcome, Reply};
 use crate::rules::logins;
 use crate::rules::transaction::Transaction;
 
@@ -20,7 +20,7 @@ impl Operation for SignOut {
         AuditedOperation::internal("SignOut")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         txn.caller.check_superuser(|| "a login".to_owned())?;
         if logins::remove(txn, &self.key)? {
             end_sessions_of(txn, &self.key)?;

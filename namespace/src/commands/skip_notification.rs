@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::SubscriptionId;
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, Reply, View};
+use crate::model::{AuditedOperation, Outcome, Reply};
 use crate::rules::feeds::subscriptions;
 use crate::rules::transaction::Transaction;
 
@@ -20,7 +20,7 @@ impl Operation for SkipNotification {
         AuditedOperation::change("SkipNotification").on(self.id.to_string()).and(self.sequence.to_string())
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let (mut row, feed) = subscriptions::open(&txn.rows, txn.caller, self.id)?;
         subscriptions::advance(&mut row, &feed, self.sequence.saturating_add(1))?;
         subscriptions::store(txn, &row)?;

@@ -5,7 +5,7 @@ use types::ClusterLevel;
 
 use crate::commands::delete;
 use crate::commands::operation::{Operation, level_3_if};
-use crate::model::{AuditedOperation, Error, InodeBody, Outcome, PathRef, Reply, View, path};
+use crate::model::{AuditedOperation, Error, InodeBody, Outcome, PathRef, Reply, path};
 use crate::rules::transaction::Transaction;
 use crate::rules::trash;
 
@@ -32,7 +32,7 @@ impl Operation for SoftDelete {
         AuditedOperation::change("Delete").on(&self.place)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let (slot, row) = delete::resolve_for_removal(txn, &self.place, self.recursive)?;
         match (self.is_directory, row.body == InodeBody::Directory) {
             (Some(true), false) => return Err(Error::NotDirectory { place: path::show(&self.place) }.into()),

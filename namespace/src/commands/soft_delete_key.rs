@@ -4,7 +4,7 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::delete_key;
 use crate::commands::operation::Operation;
-use crate::model::{AuditSubject, AuditedOperation, ObjectCondition, Outcome, Reply, View};
+use crate::model::{AuditSubject, AuditedOperation, ObjectCondition, Outcome, Reply};
 use crate::rules::transaction::Transaction;
 
 /// Removes an object like `DeleteKey`. The superuser can restore it for `keep_nanos` from the trash of uid `u32::MAX`.
@@ -26,7 +26,7 @@ impl Operation for SoftDeleteKey {
         AuditedOperation::change("DeleteKey").on(AuditSubject::key(&self.bucket, &self.key))
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let retention = Duration::from_nanos(self.keep_nanos);
         delete_key::delete(txn, &self.bucket, &self.key, self.condition.as_ref(), retention)
     }

@@ -2,9 +2,7 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::limits::MAX_TARGET;
-use crate::model::{
-    AuditedOperation, Error, InodeBody, InodeRow, Outcome, OwnerAndMode, PathRef, Reply, SymlinkBody, View,
-};
+use crate::model::{AuditedOperation, Error, InodeBody, InodeRow, Outcome, OwnerAndMode, PathRef, Reply, SymlinkBody};
 use crate::rules::transaction::Transaction;
 use crate::rules::tree;
 
@@ -30,7 +28,7 @@ impl Operation for Symlink {
         AuditedOperation::change("Symlink").on(&self.place)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { ref place, ref target, ownership } = *self;
         if !(1..=MAX_TARGET).contains(&target.len()) || target.contains(&0) {
             return Err(Error::BadTarget { length: target.len() as u64, limit: MAX_TARGET as u64 }.into());

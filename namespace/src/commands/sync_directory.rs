@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::sign_on::{AccountSource, GroupRow};
-use crate::model::{AuditedOperation, Outcome, Principal, Reply, Rows, UserRow, View, key};
+use crate::model::{AuditedOperation, Outcome, Principal, Reply, Rows, UserRow, key};
 use crate::rules::account_imports::{self, ConflictList};
 use crate::rules::transaction::Transaction;
 use crate::rules::{groups, users};
@@ -32,7 +32,7 @@ impl Operation for SyncDirectory {
         AuditedOperation::internal("SyncDirectory")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { users, groups, departed_users, dropped_groups } = self;
         txn.caller.check_superuser(|| "the directory".to_owned())?;
         account_imports::check_lengths(&[users.len(), groups.len(), departed_users.len(), dropped_groups.len()])?;
@@ -66,7 +66,7 @@ fn follows_directory(row: &UserRow) -> bool {
     row.source == Some(AccountSource::Directory)
 }
 
-fn update_user<V: View>(txn: &mut Transaction<'_, V>, name: &str, principal: &Principal) -> Outcome<()> {
+fn update_user(txn: &mut Transaction<'_>, name: &str, principal: &Principal) -> Outcome<()> {
     let principal = principal.clone();
     let row = match users::find_with_uid(&txn.rows, name, principal.uid)? {
         None => UserRow { source: Some(AccountSource::Directory), ..UserRow::new(principal, txn.now) },

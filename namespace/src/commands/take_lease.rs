@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::InodeId;
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Error, Outcome, Reply, Rows, View};
+use crate::model::{AuditedOperation, Error, Outcome, Reply, Rows};
 use crate::rules::transaction::Transaction;
 use crate::rules::writer::FileUnderLease;
 
@@ -20,7 +20,7 @@ impl Operation for TakeLease {
         AuditedOperation::internal("TakeLease").on(self.inode)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let inode = self.inode;
         let lease = txn.rows.lease(inode)?.filter(|lease| lease.writer.is_some() && lease.writer == txn.session);
         let (Some(lease), Some(gateway)) = (lease, txn.gateway) else { return Err(Error::LeaseLost { inode }.into()) };

@@ -4,7 +4,7 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::delete;
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, DirectoryRow, Error, InodeBody, Outcome, PathRef, Reply, Rows, View, key, path};
+use crate::model::{AuditedOperation, DirectoryRow, Error, InodeBody, Outcome, PathRef, Reply, Rows, key, path};
 use crate::rules::transaction::Transaction;
 use crate::rules::{trash, tree};
 
@@ -25,7 +25,7 @@ impl Operation for Trash {
         AuditedOperation::change("Trash").on(&self.place)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { ref place, recursive, keep_nanos } = *self;
         let (slot, row) = delete::resolve_for_removal(txn, place, recursive)?;
         if keep_nanos == 0 || trash::has_other_names(&txn.rows, &slot, &row)? {

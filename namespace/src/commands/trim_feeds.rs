@@ -3,7 +3,7 @@ use types::ByteSize;
 
 use crate::commands::operation::Operation;
 use crate::model::limits::MAX_STEP;
-use crate::model::{AuditedOperation, Outcome, Reply, View};
+use crate::model::{AuditedOperation, Outcome, Reply};
 use crate::rules::feeds::retention;
 use crate::rules::transaction::Transaction;
 
@@ -22,7 +22,7 @@ impl Operation for TrimFeeds {
         AuditedOperation::internal("TrimFeeds")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         Ok(Reply::Step { more: retention::trim(txn, self.space, self.limit.clamp(1, MAX_STEP))? })
     }
 }

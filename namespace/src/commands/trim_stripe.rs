@@ -6,7 +6,7 @@ use types::{BlockId, StripeId};
 use crate::commands::operation::Operation;
 use crate::model::margin;
 use crate::model::stripe::Stripe;
-use crate::model::{AuditedOperation, BlockLocation, Error, Outcome, Reply, StripeError, View};
+use crate::model::{AuditedOperation, BlockLocation, Error, Outcome, Reply, StripeError};
 use crate::rules::transaction::Transaction;
 
 /// Removes the replicas of blocks of a stripe that are not at their homes. It is the only command that removes a good replica of such
@@ -28,7 +28,7 @@ impl Operation for TrimStripe {
         AuditedOperation::internal("TrimStripe")
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let stripe = Stripe::load(&txn.rows, self.stripe)?.ok_or(Error::from(StripeError::NotFound(self.stripe)))?;
         if stripe.homes() != self.homes {
             return Err(Error::from(StripeError::HomesChanged(self.stripe)).into());

@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, ContentTerms, Outcome, PathRef, Reply, View};
+use crate::model::{AuditedOperation, ContentTerms, Outcome, PathRef, Reply};
 use crate::rules::content::ContentEditor;
 use crate::rules::transaction::Transaction;
 
@@ -22,7 +22,7 @@ impl Operation for Truncate {
         AuditedOperation::change("Truncate").on(&self.place)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { ref place, length, ref terms } = *self;
         let mut editor = ContentEditor::load_for_change(txn, place)?;
         editor.end(0, length)?;

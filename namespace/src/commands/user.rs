@@ -4,7 +4,7 @@ use types::ClusterLevel;
 use crate::commands::operation::{Operation, level_4_if};
 use crate::commands::remove_access_key::RemoveAccessKey;
 use crate::model::limits::MAX_USER_KEYS;
-use crate::model::{AuditedOperation, Error, Outcome, Reply, Rows, UserEdit, UserRow, View, key};
+use crate::model::{AuditedOperation, Error, Outcome, Reply, Rows, UserEdit, UserRow, key};
 use crate::rules::transaction::Transaction;
 use crate::rules::users;
 
@@ -34,7 +34,7 @@ impl Operation for User {
         AuditedOperation::change(operation).on(self.name.clone())
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let name = &self.name;
         txn.caller.check_superuser(|| format!("user {name}"))?;
         users::check_name(name)?;

@@ -5,7 +5,7 @@ use crate::commands::operation::Operation;
 use crate::model::limits::MAX_EDITS;
 use crate::model::{
     AuditedOperation, BlockDone, ContentRevision, ContentTerms, Edit, Error, ExtentRow, InlineContent, Outcome,
-    PathRef, Reply, StreamPosition, StreamSection, View,
+    PathRef, Reply, StreamPosition, StreamSection,
 };
 use crate::rules::content::ContentEditor;
 use crate::rules::transaction::Transaction;
@@ -46,7 +46,7 @@ impl Operation for WriteExtents {
         AuditedOperation::internal("WriteExtents").on(&self.place)
     }
 
-    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+    fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let mut content = ContentEditor::load_for_change(txn, &self.place)?;
         let length = content.file()?.length.get();
         if self.blocks.is_empty() || self.inline.is_some() {
@@ -115,9 +115,9 @@ impl WriteExtents {
         content.store_inline(bytes)
     }
 
-    fn put_blocks<V: View>(
+    fn put_blocks(
         &self,
-        txn: &mut Transaction<'_, V>,
+        txn: &mut Transaction<'_>,
         content: &mut ContentEditor,
         ranges: &[(u64, u64)],
         length: u64,

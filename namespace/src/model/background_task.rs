@@ -96,7 +96,7 @@ pub(crate) struct PausedTasksRow {
 }
 
 /// Returns the paused tasks, sorted by task.
-pub fn paused(view: &impl View) -> Result<Vec<PausedTask>, ViewError> {
+pub fn paused(view: &dyn View) -> Result<Vec<PausedTask>, ViewError> {
     let row: Option<PausedTasksRow> = view.row(key::PAUSED_TASKS)?;
     Ok(row.unwrap_or_default().tasks)
 }

@@ -29,7 +29,7 @@ pub struct BackupsRow {
 }
 
 impl BackupsRow {
-    pub fn load(view: &impl View) -> Result<Self, ViewError> {
+    pub fn load(view: &dyn View) -> Result<Self, ViewError> {
         Ok(view.row(key::BACKUPS)?.unwrap_or_default())
     }
 

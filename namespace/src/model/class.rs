@@ -45,7 +45,7 @@ pub struct StorageGoal {
 
 impl ClassTable {
     /// Reads the classes of a state.
-    pub fn load(view: &impl View) -> Result<Self, ViewError> {
+    pub fn load(view: &dyn View) -> Result<Self, ViewError> {
         Ok(view.row(key::CLASSES)?.unwrap_or_default())
     }
 

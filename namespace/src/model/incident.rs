@@ -58,7 +58,7 @@ pub(crate) struct IncidentsRow {
 impl IncidentsRow {
     pub(crate) const SINCE: ClusterLevel = ClusterLevel::new(3);
 
-    pub(crate) fn load(view: &impl View) -> Result<Self, ViewError> {
+    pub(crate) fn load(view: &dyn View) -> Result<Self, ViewError> {
         Ok(view.row(key::INCIDENTS)?.unwrap_or_default())
     }
 
@@ -80,6 +80,6 @@ impl IncidentsRow {
 }
 
 /// Returns the incidents that are not acknowledged, in the order of their last events.
-pub fn unacknowledged(view: &impl View) -> Result<Vec<Incident>, ViewError> {
+pub fn unacknowledged(view: &dyn View) -> Result<Vec<Incident>, ViewError> {
     Ok(IncidentsRow::load(view)?.incidents)
 }

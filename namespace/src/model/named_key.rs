@@ -70,12 +70,12 @@ pub struct KeyChoosers {
 
 impl NamedKeyRow {
     /// Loads a key that another row refers to.
-    pub fn load(view: &impl View, id: KeyId) -> Result<Self, ViewError> {
+    pub fn load(view: &dyn View, id: KeyId) -> Result<Self, ViewError> {
         view.require(&key::named_key(id))
     }
 
     /// Returns the key of this name, if there is one.
-    pub fn find(view: &impl View, name: &str) -> Result<Option<Self>, ViewError> {
+    pub fn find(view: &dyn View, name: &str) -> Result<Option<Self>, ViewError> {
         view.row(&key::named_key_id(name))?.map(|id| Self::load(view, id)).transpose()
     }
 
@@ -139,7 +139,7 @@ pub struct NamedKeyTable {
 }
 
 impl NamedKeyTable {
-    pub fn load(view: &impl View) -> Result<Self, ViewError> {
+    pub fn load(view: &dyn View) -> Result<Self, ViewError> {
         let mut table = Self::default();
         for range in [key::named_keys(), key::key_versions()] {
             for (key, value) in view.page(&range, usize::MAX)? {

@@ -8,18 +8,18 @@ use crate::model::view::{Page, Row, RowWrite, View, ViewError};
 
 /// A view of `base` with the pending writes applied.
 #[derive(Debug)]
-pub struct Overlay<'a, V> {
-    base: &'a V,
+pub struct Overlay<'a> {
+    base: &'a dyn View,
     writes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
 }
 
-impl<'a, V: View> Overlay<'a, V> {
-    pub const fn new(base: &'a V) -> Self {
+impl<'a> Overlay<'a> {
+    pub const fn new(base: &'a dyn View) -> Self {
         Self { base, writes: BTreeMap::new() }
     }
 
     /// Returns the underlying state, without the pending writes.
-    pub(crate) const fn base(&self) -> &'a V {
+    pub(crate) const fn base(&self) -> &'a dyn View {
         self.base
     }
 
@@ -59,7 +59,7 @@ impl<'a, V: View> Overlay<'a, V> {
     }
 }
 
-impl<V: View> View for Overlay<'_, V> {
+impl View for Overlay<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ViewError> {
         match self.writes.get(key) {
             Some(value) => Ok(value.clone()),

@@ -91,18 +91,18 @@ pub struct PolicyValue {
     pub by: Option<String>,
 }
 
-pub fn all(view: &impl View) -> Result<BTreeMap<Policy, u64>, ViewError> {
+pub fn all(view: &dyn View) -> Result<BTreeMap<Policy, u64>, ViewError> {
     Ok(set(view)?.into_iter().map(|PolicyValue { policy, value, .. }| (policy, value)).collect())
 }
 
 /// Returns the values that are set, with their authors, sorted by policy.
-pub fn set(view: &impl View) -> Result<Vec<PolicyValue>, ViewError> {
+pub fn set(view: &dyn View) -> Result<Vec<PolicyValue>, ViewError> {
     let row: PolicyRow = view.row(key::POLICY)?.unwrap_or_default();
     Ok(row.values)
 }
 
 /// Returns the safe mode setting if safe mode is on.
-pub fn safe_mode(view: &impl View) -> Result<Option<PolicyValue>, ViewError> {
+pub fn safe_mode(view: &dyn View) -> Result<Option<PolicyValue>, ViewError> {
     let is_on = |value: &PolicyValue| value.policy == Policy::SafeMode && value.value != 0;
     Ok(set(view)?.into_iter().find(is_on))
 }

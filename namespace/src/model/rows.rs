@@ -97,12 +97,12 @@ pub(crate) trait Rows: View {
 impl<V: View + ?Sized> Rows for V {}
 
 /// Returns whether any session has the file open.
-pub(crate) fn is_open(view: &impl View, inode: InodeId) -> Result<bool, ViewError> {
+pub(crate) fn is_open(view: &dyn View, inode: InodeId) -> Result<bool, ViewError> {
     Ok(!view.page(&key::handles(inode), 1)?.is_empty())
 }
 
 /// Returns all registered datanodes, in id order.
-pub fn nodes(view: &impl View) -> Result<Vec<NodeRow>, ViewError> {
+pub fn nodes(view: &dyn View) -> Result<Vec<NodeRow>, ViewError> {
     let mut range = key::nodes();
     let mut nodes = Vec::new();
     loop {
@@ -118,7 +118,7 @@ pub fn nodes(view: &impl View) -> Result<Vec<NodeRow>, ViewError> {
 }
 
 /// Returns all names of an inode with a shared row (`h`), sorted by directory.
-pub(crate) fn names_of(view: &impl View, inode: InodeId) -> Result<Vec<EntryRef>, ViewError> {
+pub(crate) fn names_of(view: &dyn View, inode: InodeId) -> Result<Vec<EntryRef>, ViewError> {
     let page = view.page(&key::back_links(inode), MAX_LINKS as usize)?;
     page.iter().map(|(key, _)| key::back_link_of(key)).collect()
 }

@@ -106,7 +106,7 @@ impl Column {
 impl Stripe {
     /// Loads a stripe and its blocks, or returns `None` if it does not exist. Fails if a row is malformed or a block is
     /// missing.
-    pub fn load(view: &impl View, id: StripeId) -> Result<Option<Self>, ViewError> {
+    pub fn load(view: &dyn View, id: StripeId) -> Result<Option<Self>, ViewError> {
         let key = key::stripe(id);
         let Some(row) = view.row::<StripeRow>(&key)? else { return Ok(None) };
         let malformed = || ViewError::Row { key: key::show(&key), reason: "its columns form no code".to_owned() };
@@ -130,7 +130,7 @@ impl Stripe {
     }
 
     /// Loads the stripe that contains a block, or returns `None` if the block is not erasure-coded.
-    pub fn of_block(view: &impl View, row: &BlockRow) -> Result<Option<Self>, ViewError> {
+    pub fn of_block(view: &dyn View, row: &BlockRow) -> Result<Option<Self>, ViewError> {
         row.stripe.map_or(Ok(None), |id| Self::load(view, id))
     }
 
@@ -185,7 +185,7 @@ impl Stripe {
 }
 
 /// Returns the same locations as [`Stripe::decoders`], but reads only the rows of the parity blocks.
-pub fn decoders(view: &impl View, stripe: StripeId) -> Result<Vec<BlockLocation>, ViewError> {
+pub fn decoders(view: &dyn View, stripe: StripeId) -> Result<Vec<BlockLocation>, ViewError> {
     let mut decoders = Vec::new();
     for index in 0..ErasureCode::MAX_PARITY {
         let Some(row) = view.block(stripe.parity_block(index))? else { break };

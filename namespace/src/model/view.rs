@@ -1,5 +1,7 @@
 //! The state as `apply` and the queries see it: an ordered map of bytes.
 
+use std::fmt;
+
 use crate::model::ancestry::AncestryCache;
 
 /// An error reading the state. The caller stops the process, because continuing could make the members diverge.
@@ -20,6 +22,9 @@ pub type Row = (Vec<u8>, Vec<u8>);
 pub type Page = Vec<Row>;
 
 /// A consistent state, read-only.
+///
+/// Functions take `&dyn View`. A generic function would be compiled again in each crate that calls it, once for each
+/// stack of views, and a read costs much more than its virtual call.
 pub trait View {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ViewError>;
 
@@ -42,28 +47,20 @@ pub struct RowWrite {
     pub value: Option<Vec<u8>>,
 }
 
-impl View for &dyn View {
-    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ViewError> {
-        (**self).get(key)
-    }
-
-    fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Page, ViewError> {
-        (**self).scan(from, to, limit)
-    }
-
-    fn last(&self, from: &[u8], to: &[u8]) -> Result<Option<Row>, ViewError> {
-        (**self).last(from, to)
+impl fmt::Debug for dyn View + '_ {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("View").finish_non_exhaustive()
     }
 }
 
 /// A state with a cache of the walks to its root.
 #[derive(Debug)]
-pub struct CachingView<'a, V> {
-    pub view: &'a V,
+pub struct CachingView<'a> {
+    pub view: &'a dyn View,
     pub ancestry: &'a AncestryCache,
 }
 
-impl<V: View> View for CachingView<'_, V> {
+impl View for CachingView<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ViewError> {
         self.view.get(key)
     }

@@ -7,43 +7,43 @@ use crate::queries::files::MAX_PAGE;
 use crate::rules::{account_ids, groups, users};
 
 /// Returns the user with a name, or `None` if there is none.
-pub fn user_with_name(view: &impl View, name: &str) -> Result<Option<UserRow>, ViewError> {
+pub fn user_with_name(view: &dyn View, name: &str) -> Result<Option<UserRow>, ViewError> {
     view.row(&key::user(name))
 }
 
 /// Returns the name and the row of the user with a uid.
-pub fn user_with_uid(view: &impl View, uid: u32) -> Result<Option<(String, UserRow)>, ViewError> {
+pub fn user_with_uid(view: &dyn View, uid: u32) -> Result<Option<(String, UserRow)>, ViewError> {
     account_ids::user_with_uid(view, uid)
 }
 
 /// Returns the name and the row of the user that a subject signs in as.
-pub fn user_of_subject(view: &impl View, subject: &Subject) -> Result<Option<(String, UserRow)>, ViewError> {
+pub fn user_of_subject(view: &dyn View, subject: &Subject) -> Result<Option<(String, UserRow)>, ViewError> {
     users::of_subject(view, subject)
 }
 
 /// Returns the group with a name, which may be the private group of a user.
-pub fn group(view: &impl View, name: &str) -> Result<Option<GroupRow>, ViewError> {
+pub fn group(view: &dyn View, name: &str) -> Result<Option<GroupRow>, ViewError> {
     groups::with_name(view, name)
 }
 
 /// Returns the name and the row of the group with a gid, which may be the private group of a user.
-pub fn group_with_gid(view: &impl View, gid: u32) -> Result<Option<(String, GroupRow)>, ViewError> {
+pub fn group_with_gid(view: &dyn View, gid: u32) -> Result<Option<(String, GroupRow)>, ViewError> {
     groups::with_gid(view, gid)
 }
 
 /// Returns at most `limit` groups that follow `after`, sorted by name, without the private groups of users.
-pub fn groups(view: &impl View, after: &str, limit: usize) -> Result<Vec<(String, GroupRow)>, ViewError> {
+pub fn groups(view: &dyn View, after: &str, limit: usize) -> Result<Vec<(String, GroupRow)>, ViewError> {
     let rows = view.page(&key::groups().after(key::group(after)), limit.min(MAX_PAGE))?;
     rows.into_iter().map(|(key, value)| Ok((key::text_of(&key)?, codec::decode(&key, &value)?))).collect()
 }
 
 /// Returns the login of a key, whether or not it is valid.
-pub fn login(view: &impl View, public_key: &PublicKey) -> Result<Option<LoginRow>, ViewError> {
+pub fn login(view: &dyn View, public_key: &PublicKey) -> Result<Option<LoginRow>, ViewError> {
     view.row(&key::login(public_key))
 }
 
 /// Returns whether two keys have logins of the same user. They need not be valid.
-pub fn are_logins_of_one_user(view: &impl View, one: &PublicKey, other: &PublicKey) -> Result<bool, ViewError> {
+pub fn are_logins_of_one_user(view: &dyn View, one: &PublicKey, other: &PublicKey) -> Result<bool, ViewError> {
     let Some((one, other)) = login(view, one)?.zip(login(view, other)?) else { return Ok(false) };
     let Some(user) = user_with_name(view, &one.user)? else { return Ok(false) };
     Ok([&one, &other].iter().all(|login| login.belongs_to(&one.user, user.created)))

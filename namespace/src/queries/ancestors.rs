@@ -20,7 +20,7 @@ pub struct NameAncestors {
 
 /// Returns the ancestors of the first name that an inode has below `top`. Fails with `NotFound` if it has none.
 pub fn ancestors(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     place: &PathRef,
     top: InodeId,
@@ -37,7 +37,7 @@ pub fn ancestors(
 }
 
 /// Returns the directories with a quota from `directory` up to and excluding `top`, or `None` if it is outside `top`.
-fn quotas_below(view: &impl View, mut directory: InodeId, top: InodeId) -> Result<Option<Vec<InodeId>>, ViewError> {
+fn quotas_below(view: &dyn View, mut directory: InodeId, top: InodeId) -> Result<Option<Vec<InodeId>>, ViewError> {
     let mut with_quota = Vec::new();
     while directory != top {
         let Some(DirectoryRow { parent, quota, .. }) = view.directory(directory)? else { return Ok(None) };

@@ -7,7 +7,7 @@ use crate::model::stripe::{ProtectedData, Stripe};
 use crate::model::{BlockRow, DeletedReplica, ExtentRow, JoinedExtent, RemovalRow, Rows, View, ViewError, key};
 
 /// Returns at most `limit` blocks with ids greater than `after`, in id order.
-pub fn blocks(view: &impl View, after: Option<BlockId>, limit: usize) -> Result<Vec<(BlockId, BlockRow)>, ViewError> {
+pub fn blocks(view: &dyn View, after: Option<BlockId>, limit: usize) -> Result<Vec<(BlockId, BlockRow)>, ViewError> {
     let mut range = key::blocks();
     if let Some(after) = after {
         range = range.after(key::block(after));
@@ -19,7 +19,7 @@ pub fn blocks(view: &impl View, after: Option<BlockId>, limit: usize) -> Result<
 /// Returns the blocks and stripes that follow `after`, until about `limit` rows are read, and the position from which to continue. A stripe
 /// stands in the place of its first parity block.
 pub fn protected_data(
-    view: &impl View,
+    view: &dyn View,
     after: Option<BlockId>,
     limit: usize,
 ) -> Result<(Vec<ProtectedData>, Option<BlockId>), ViewError> {
@@ -46,7 +46,7 @@ pub fn protected_data(
 
 /// Returns at most `limit` extents of all files after the position `after`, sorted by inode and offset.
 pub fn all_extents(
-    view: &impl View,
+    view: &dyn View,
     after: Option<(InodeId, u64)>,
     limit: usize,
 ) -> Result<Vec<(InodeId, JoinedExtent)>, ViewError> {
@@ -55,7 +55,7 @@ pub fn all_extents(
 
 /// Returns the part of [`all_extents`] that belongs to one file.
 pub fn extents_of_file(
-    view: &impl View,
+    view: &dyn View,
     file: InodeId,
     after: Option<(InodeId, u64)>,
     limit: usize,
@@ -64,7 +64,7 @@ pub fn extents_of_file(
 }
 
 fn extents_in(
-    view: &impl View,
+    view: &dyn View,
     mut range: key::KeyRange,
     after: Option<(InodeId, u64)>,
     limit: usize,
@@ -79,18 +79,18 @@ fn extents_in(
     view.page(&range, limit)?.into_iter().map(decode_extent).collect()
 }
 
-pub fn block(view: &impl View, block: BlockId) -> Result<Option<BlockRow>, ViewError> {
+pub fn block(view: &dyn View, block: BlockId) -> Result<Option<BlockRow>, ViewError> {
     view.block(block)
 }
 
 /// Returns whether this inode number has ever been allocated.
-pub fn was_allocated(view: &impl View, inode: InodeId) -> Result<bool, ViewError> {
+pub fn was_allocated(view: &dyn View, inode: InodeId) -> Result<bool, ViewError> {
     Ok(view.system()?.is_some_and(|system| inode < system.next_inode))
 }
 
 /// Returns at most `limit` replicas of a storage whose deletion is due at `now`, most overdue first.
 pub fn due_deletes(
-    view: &impl View,
+    view: &dyn View,
     storage: StorageId,
     now: Timestamp,
     limit: usize,
@@ -100,7 +100,7 @@ pub fn due_deletes(
 
 /// Returns at most `limit` scheduled deletions of a storage that follow `after`, in order of due time.
 pub fn removals(
-    view: &impl View,
+    view: &dyn View,
     storage: StorageId,
     after: Option<&DeletedReplica>,
     limit: usize,
@@ -112,7 +112,7 @@ pub fn removals(
 /// Like [`removals`], but with the length of each replica. The length is zero for orphans, and for removals scheduled
 /// below level 2.
 pub fn removals_with_lengths(
-    view: &impl View,
+    view: &dyn View,
     storage: StorageId,
     after: Option<&DeletedReplica>,
     limit: usize,
@@ -130,12 +130,12 @@ pub fn removals_with_lengths(
 }
 
 /// Returns whether there is garbage for `GcStep` to free.
-pub fn garbage_pending(view: &impl View) -> Result<bool, ViewError> {
+pub fn garbage_pending(view: &dyn View) -> Result<bool, ViewError> {
     Ok(!view.page(&key::all_garbage(), 1)?.is_empty())
 }
 
 /// Returns the first volume after `after` that has replicas to delete at some time.
-pub fn next_volume_with_removals(view: &impl View, after: Option<StorageId>) -> Result<Option<StorageId>, ViewError> {
+pub fn next_volume_with_removals(view: &dyn View, after: Option<StorageId>) -> Result<Option<StorageId>, ViewError> {
     let mut range = key::all_removals();
     if let Some(after) = after {
         range.from = key::removals(after).to;

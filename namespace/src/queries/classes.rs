@@ -18,7 +18,7 @@ pub struct FileBlocks {
 
 /// Returns the blocks of a file from an offset on. It needs the same rights as `stat`.
 pub fn file_blocks(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     place: &PathRef,
     offset: u64,

@@ -7,32 +7,32 @@ use types::{ClusterId, ClusterLevel, InodeId, StorageId, Timestamp};
 use crate::model::{DirectoryRow, Rows, TokenKey, TokenKeysRow, Totals, View, ViewError, key};
 
 /// Returns the signing keys for block tokens, oldest first.
-pub fn token_keys(view: &impl View) -> Result<Vec<TokenKey>, ViewError> {
+pub fn token_keys(view: &dyn View) -> Result<Vec<TokenKey>, ViewError> {
     let row: Option<TokenKeysRow> = view.row(key::TOKEN_KEYS)?;
     Ok(row.unwrap_or_default().keys)
 }
 
 /// Returns the cluster level.
-pub fn level(view: &impl View) -> Result<ClusterLevel, ViewError> {
+pub fn level(view: &dyn View) -> Result<ClusterLevel, ViewError> {
     Ok(view.system()?.map_or(ClusterLevel::FIRST, |system| system.level))
 }
 
 /// Returns the group whose members are superusers, if one is set.
-pub fn supergroup(view: &impl View) -> Result<Option<u32>, ViewError> {
+pub fn supergroup(view: &dyn View) -> Result<Option<u32>, ViewError> {
     Ok(view.system()?.and_then(|system| system.supergroup))
 }
 
 /// Returns the cluster id, or `None` before the cluster is formatted.
-pub fn cluster(view: &impl View) -> Result<Option<ClusterId>, ViewError> {
+pub fn cluster(view: &dyn View) -> Result<Option<ClusterId>, ViewError> {
     Ok(view.system()?.and_then(|system| system.cluster))
 }
 
 /// Returns the latest time of any applied command. The leader's clock must not fall behind it.
-pub fn time(view: &impl View) -> Result<Timestamp, ViewError> {
+pub fn time(view: &dyn View) -> Result<Timestamp, ViewError> {
     Ok(view.system()?.map_or(Timestamp::EPOCH, |system| system.time))
 }
 
-pub fn totals(view: &impl View) -> Result<Totals, ViewError> {
+pub fn totals(view: &dyn View) -> Result<Totals, ViewError> {
     let Some(system) = view.system()? else { return Ok(Totals::default()) };
     let root: DirectoryRow = view.require(&key::directory(InodeId::ROOT))?;
     Ok(Totals {
@@ -46,6 +46,6 @@ pub fn totals(view: &impl View) -> Result<Totals, ViewError> {
 }
 
 /// Returns the volumes that operators have drained.
-pub fn draining_volumes(view: &impl View) -> Result<BTreeSet<StorageId>, ViewError> {
+pub fn draining_volumes(view: &dyn View) -> Result<BTreeSet<StorageId>, ViewError> {
     view.page(&key::draining_volumes(), usize::MAX)?.iter().map(|(key, _)| key::storage_of(key)).collect()
 }

@@ -66,7 +66,7 @@ pub struct DifferencePage {
 
 /// Returns one page of the changes from one snapshot to another, or to the present. Requires the owner of the directory.
 pub fn difference(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     directory: InodeId,
     snapshots: (SnapshotId, Option<SnapshotId>),
@@ -77,7 +77,7 @@ pub fn difference(
 
 /// Returns a page as [`difference`] does. A file is also modified if it has become a version, or if its lock has changed.
 pub fn difference_with_versions(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     directory: InodeId,
     snapshots: (SnapshotId, Option<SnapshotId>),
@@ -87,7 +87,7 @@ pub fn difference_with_versions(
 }
 
 fn compare(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     directory: InodeId,
     (from, to): (SnapshotId, Option<SnapshotId>),
@@ -137,7 +137,7 @@ impl ChangedEntry {
 
 /// Returns the first [`PAGE`] keys after `after` that begin with one of the prefixes, and whose rows may differ between two snapshots.
 pub(super) fn changed_keys(
-    view: &impl View,
+    view: &dyn View,
     directory: InodeId,
     (from, to): (SnapshotId, SnapshotId),
     prefixes: &[&[u8]],
@@ -163,14 +163,14 @@ pub(super) fn changed_keys(
     Ok(keys)
 }
 
-struct Comparison<'a, V> {
+struct Comparison<'a> {
     caller: AccessContext<'a>,
     with_versions: bool,
-    before: SnapshotView<'a, V>,
-    after: SnapshotView<'a, V>,
+    before: SnapshotView<'a>,
+    after: SnapshotView<'a>,
 }
 
-impl<V: View> Comparison<'_, V> {
+impl Comparison<'_> {
     /// Returns the position after a key, in a form that neither contains a hidden name nor lets the caller search for one.
     fn position(&self, key: &[u8]) -> Outcome<Vec<u8>> {
         let has_name = matches!(key, [b'n' | b'x', rest @ ..] if rest.len() > size_of::<u64>());
@@ -233,7 +233,7 @@ impl<V: View> Comparison<'_, V> {
     }
 
     fn directories_differ(&self, row: &InodeRow) -> Result<bool, ViewError> {
-        let state = |view: &SnapshotView<'_, V>| Ok(view.directory_of(row)?.as_ref().map(inode_state::of_directory));
+        let state = |view: &SnapshotView<'_>| Ok(view.directory_of(row)?.as_ref().map(inode_state::of_directory));
         Ok(state(&self.before)? != state(&self.after)?)
     }
 
@@ -243,20 +243,20 @@ impl<V: View> Comparison<'_, V> {
         Ok(EntryChange { directory: InodeId::NONE, before: Some(before), after: Some(after) })
     }
 
-    fn path(&self, view: &SnapshotView<'_, V>, slot: &EntryRef) -> Outcome<Vec<u8>> {
+    fn path(&self, view: &SnapshotView<'_>, slot: &EntryRef) -> Outcome<Vec<u8>> {
         view.check_visible(self.caller, slot)?;
         Ok(view.relative_path(slot)?)
     }
 
-    fn side(&self, view: &SnapshotView<'_, V>, slot: &EntryRef, row: &InodeRow) -> Outcome<ChangedEntry> {
+    fn side(&self, view: &SnapshotView<'_>, slot: &EntryRef, row: &InodeRow) -> Outcome<ChangedEntry> {
         Ok(ChangedEntry { path: self.path(view, slot)?, attributes: files::attributes(view, row)?, renamed: None })
     }
 
     /// Describes an entry that only one state has, with the name of its inode in the other.
     fn moved(
         &self,
-        own: &SnapshotView<'_, V>,
-        other: &SnapshotView<'_, V>,
+        own: &SnapshotView<'_>,
+        other: &SnapshotView<'_>,
         slot: &EntryRef,
         row: &InodeRow,
     ) -> Outcome<ChangedEntry> {

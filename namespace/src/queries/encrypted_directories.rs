@@ -20,7 +20,7 @@ pub struct KeyedDirectory {
 
 /// Returns one page of the directories after an inode number, without removed ones, and the cursor of the next page.
 pub fn encrypted_directories(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     after: InodeId,
 ) -> Result<(Vec<KeyedDirectory>, Option<InodeId>), QueryError> {

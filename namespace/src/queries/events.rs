@@ -47,7 +47,7 @@ pub struct VisibleEvents {
 
 /// Returns the next events below a directory, which the caller must be allowed to list.
 pub fn read_events(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     place: &PathRef,
     start: &FeedStart,
@@ -68,7 +68,7 @@ pub fn read_events(
 
 /// Returns the feed to read, and the number of the first event.
 fn find_start(
-    view: &impl View,
+    view: &dyn View,
     cluster: ClusterId,
     (directory, place): (InodeId, &PathRef),
     start: &FeedStart,
@@ -145,7 +145,7 @@ fn relative<'a>(path: &'a [u8], ancestor: &[u8]) -> Option<&'a [u8]> {
 }
 
 /// Returns whether the event that follows a cursor is stored.
-pub fn has_event(view: &impl View, cursor: &FeedCursor) -> Result<bool, ViewError> {
+pub fn has_event(view: &dyn View, cursor: &FeedCursor) -> Result<bool, ViewError> {
     Ok(view.get(&key::event(cursor.feed, cursor.next))?.is_some())
 }
 

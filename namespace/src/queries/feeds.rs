@@ -20,7 +20,7 @@ pub struct FeedSummary {
 
 /// Returns at most `limit` feeds in the order of their directories: all for the superuser, and otherwise those of the caller's own.
 pub fn summaries(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     after: InodeId,
     limit: usize,
@@ -41,7 +41,7 @@ pub fn summaries(
     Ok(summaries)
 }
 
-fn is_own(view: &impl View, caller: AccessContext<'_>, directory: InodeId) -> Result<bool, ViewError> {
+fn is_own(view: &dyn View, caller: AccessContext<'_>, directory: InodeId) -> Result<bool, ViewError> {
     match resolve::find(view, caller, &PathRef { base: directory, path: Vec::new() }) {
         Ok((_, row)) => Ok(caller.owns(&row)),
         Err(QueryError::Refused(_)) => Ok(false),

@@ -30,13 +30,13 @@ impl From<Cipher> for VersionedKey {
 
 impl VersionedKey {
     /// Returns the active version of the key of a name that a client has sent, if it can be used.
-    pub fn named(view: &impl View, secrets: &dyn SecretSource, name: &str) -> Result<Self, QueryError> {
+    pub fn named(view: &dyn View, secrets: &dyn SecretSource, name: &str) -> Result<Self, QueryError> {
         Ok(Self::usable(view, secrets, key_access::find(view, name)?.id, None)??)
     }
 
     /// Returns a version of a key if it can be used. `None` selects the active version.
     pub fn usable(
-        view: &impl View,
+        view: &dyn View,
         secrets: &dyn SecretSource,
         key: KeyId,
         version: Option<u32>,
@@ -61,14 +61,14 @@ pub struct FileCiphers {
 
 impl FileCiphers {
     /// Reads all extents of a file. Returns `None` if the inode is not a regular file in the tree.
-    pub fn load(view: &impl View, inode: InodeId) -> Result<Option<Self>, ViewError> {
+    pub fn load(view: &dyn View, inode: InodeId) -> Result<Option<Self>, ViewError> {
         if resolve::path_to(view, inode)?.is_none() {
             return Ok(None);
         }
         InodeLocation::find(view, inode)?.map_or(Ok(None), |(_, row)| Self::of_row(view, &row))
     }
 
-    pub(crate) fn of_row(view: &impl View, row: &InodeRow) -> Result<Option<Self>, ViewError> {
+    pub(crate) fn of_row(view: &dyn View, row: &InodeRow) -> Result<Option<Self>, ViewError> {
         let InodeBody::File(file) = &row.body else { return Ok(None) };
         let mut ciphers = Self {
             key: file.key,
@@ -98,7 +98,7 @@ impl FileCiphers {
     /// Returns the refusal of a key that keeps the file, or a part of it, from being read.
     pub fn unusable_key(
         &self,
-        view: &impl View,
+        view: &dyn View,
         secrets: &dyn SecretSource,
     ) -> Result<Option<EncryptionError>, ViewError> {
         let of_content = self.versions.iter().map(|used| (used.key, Some(used.version)));
@@ -114,7 +114,7 @@ impl FileCiphers {
 /// Returns the next extents of a file that are not under `target`, as far as they fit one block, and the offset from
 /// which to continue. Only an extent that is longer than a block is split.
 pub fn outdated_extents(
-    view: &impl View,
+    view: &dyn View,
     (inode, from): (InodeId, u64),
     target: VersionedKey,
     block_size: ByteSize,

@@ -43,12 +43,12 @@ struct UnreadRows {
 
 impl FileWalk {
     /// Starts a walk without checking permissions. A file that is given by its number is visited without other versions.
-    pub fn new(view: &impl View, place: &PathRef) -> Result<Self, QueryError> {
+    pub fn new(view: &dyn View, place: &PathRef) -> Result<Self, QueryError> {
         let path = resolve::path_to(view, place.base)?.filter(|path| place.path.is_empty() && !path.contains(&0));
         Self::shown_as(view, place, path.unwrap_or_else(|| path::show(place).into_bytes()))
     }
 
-    pub(crate) fn shown_as(view: &impl View, place: &PathRef, path: Vec<u8>) -> Result<Self, QueryError> {
+    pub(crate) fn shown_as(view: &dyn View, place: &PathRef, path: Vec<u8>) -> Result<Self, QueryError> {
         let (slot, row) = resolve::find(view, AccessContext::SYSTEM, place)?;
         let mut walk = Self { top: row.inode, single_file: None, pending: Vec::new() };
         if (row.body == InodeBody::Directory || !place.path.is_empty())
@@ -70,7 +70,7 @@ impl FileWalk {
     }
 
     /// Returns the files in the next page of rows. After an error, the walk continues behind that page.
-    pub fn step(&mut self, view: &impl View) -> Result<Vec<WalkedFile>, ViewError> {
+    pub fn step(&mut self, view: &dyn View) -> Result<Vec<WalkedFile>, ViewError> {
         let mut files = Vec::from_iter(self.single_file.take());
         let Some(rows) = self.pending.pop() else { return Ok(files) };
         let page = view.page(&rows.range, PAGE)?;
@@ -95,7 +95,7 @@ impl FileWalk {
     /// Returns a file, or queues the rows of a directory.
     fn visit(
         &mut self,
-        view: &impl View,
+        view: &dyn View,
         row: &InodeRow,
         path: Vec<u8>,
         directory_key: Option<KeyId>,
@@ -116,12 +116,7 @@ impl FileWalk {
     }
 
     /// Returns whether the counting name of a file is another name in the tree.
-    fn is_visited_elsewhere(
-        &self,
-        view: &impl View,
-        row: &InodeRow,
-        name: (InodeId, &[u8]),
-    ) -> Result<bool, ViewError> {
+    fn is_visited_elsewhere(&self, view: &dyn View, row: &InodeRow, name: (InodeId, &[u8])) -> Result<bool, ViewError> {
         let link = if row.links() > 1 { view.link(row.inode)? } else { None };
         match link {
             Some(link) if (link.parent, link.name.as_slice()) != name => {
@@ -132,12 +127,12 @@ impl FileWalk {
     }
 }
 
-fn inherited_key(view: &impl View, directory: InodeId) -> Result<Option<KeyId>, ViewError> {
+fn inherited_key(view: &dyn View, directory: InodeId) -> Result<Option<KeyId>, ViewError> {
     Ok(file_keys::nearest(view, directory)?.map(|(key, _)| key))
 }
 
 /// Returns the key of the oldest directory that has a key and a name of the file. Every name thus gives the same result.
-fn key_of_any_name(view: &impl View, inode: InodeId) -> Result<Option<KeyId>, ViewError> {
+fn key_of_any_name(view: &dyn View, inode: InodeId) -> Result<Option<KeyId>, ViewError> {
     let names = rows::names_of(view, inode)?;
     names.iter().find_map(|name| inherited_key(view, name.directory).transpose()).transpose()
 }
@@ -147,7 +142,7 @@ fn child_path(directory: &[u8], name: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the version rows of one object, or of all objects below a directory inside a bucket.
-fn versions_at(view: &impl View, bucket: InodeId, row: &InodeRow) -> Result<Option<UnreadRows>, ViewError> {
+fn versions_at(view: &dyn View, bucket: InodeId, row: &InodeRow) -> Result<Option<UnreadRows>, ViewError> {
     let paths = resolve::path_to(view, bucket)?.zip(resolve::path_to(view, row.inode)?);
     let Some((path, inner_path)) = paths else { return Ok(None) };
     let Some(object) = inner_path.strip_prefix(child_path(&path, b"").as_slice()) else { return Ok(None) };
@@ -159,7 +154,7 @@ fn versions_at(view: &impl View, bucket: InodeId, row: &InodeRow) -> Result<Opti
 }
 
 fn noncurrent_version(
-    view: &impl View,
+    view: &dyn View,
     bucket: &UnreadRows,
     key: &[u8],
     value: &[u8],

@@ -61,13 +61,13 @@ pub enum OpenedContent {
 
 /// Returns the attributes of an inode. The caller needs search permission on its ancestors. An unnamed file is found by
 /// inode number.
-pub fn stat(view: &impl View, caller: AccessContext<'_>, place: &PathRef) -> Result<Attributes, QueryError> {
+pub fn stat(view: &dyn View, caller: AccessContext<'_>, place: &PathRef) -> Result<Attributes, QueryError> {
     let row = find(view, caller, place)?;
     Ok(attributes(view, &row)?)
 }
 
 /// Fails unless the caller may watch an inode. A directory needs read permission, because its changes reveal names.
-pub fn may_watch(view: &impl View, caller: AccessContext<'_>, inode: InodeId) -> Result<(), QueryError> {
+pub fn may_watch(view: &dyn View, caller: AccessContext<'_>, inode: InodeId) -> Result<(), QueryError> {
     let place = PathRef { base: inode, path: Vec::new() };
     let row = find(view, caller, &place)?;
     if row.body == InodeBody::Directory {
@@ -77,7 +77,7 @@ pub fn may_watch(view: &impl View, caller: AccessContext<'_>, inode: InodeId) ->
 }
 
 /// Fails unless the caller has all permissions in `mask`, as in access(2). A mask of 0 only checks for existence.
-pub fn access(view: &impl View, caller: AccessContext<'_>, place: &PathRef, mask: u32) -> Result<(), QueryError> {
+pub fn access(view: &dyn View, caller: AccessContext<'_>, place: &PathRef, mask: u32) -> Result<(), QueryError> {
     let row = find(view, caller, place)?;
     caller.check_access(&row, mask, || path::show(place))?;
     if mask & Right::Write.bit() != 0 { protection::check_writable(&row, place) } else { Ok(()) }
@@ -85,7 +85,7 @@ pub fn access(view: &impl View, caller: AccessContext<'_>, place: &PathRef, mask
 
 /// Returns at most `limit` entries of a directory that follow the name `after`, in byte order.
 pub fn list(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     place: &PathRef,
     after: &[u8],
@@ -97,7 +97,7 @@ pub fn list(
 /// Like [`list`]. With `client_checks_search`, read permission suffices: the client then checks search permission
 /// itself, or exposes only the names.
 pub fn list_for(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     place: &PathRef,
     after: &[u8],
@@ -133,7 +133,7 @@ pub fn list_for(
 ///
 /// At most [`MAX_LOCATED`] extents are returned. A reader queries again from where they end.
 pub fn open(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     place: &PathRef,
     offset: u64,
@@ -144,7 +144,7 @@ pub fn open(
 
 /// Opens a file as [`open`] does. The superuser also finds a removed file by its inode, as long as it can be restored.
 pub fn open_even_if_removed(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     place: &PathRef,
     offset: u64,
@@ -164,7 +164,7 @@ pub fn open_even_if_removed(
 }
 
 fn open_row(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     place: &PathRef,
     (row, attributes): (InodeRow, Attributes),
@@ -184,7 +184,7 @@ fn open_row(
 
 /// Returns the plaintext of an inline file, or the locations and keys of the blocks in a range.
 pub(crate) fn content(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     inode: InodeId,
     file: &FileBody,
@@ -207,7 +207,7 @@ pub(crate) fn content(
 
 /// Resolves a regular file, and checks that the caller may read it.
 fn find_file(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     place: &PathRef,
 ) -> Result<(InodeRow, Attributes), QueryError> {
@@ -221,13 +221,13 @@ fn find_file(
 }
 
 /// Returns the names of the extended attributes that are visible to the caller, in byte order.
-pub fn xattr_names(view: &impl View, caller: AccessContext<'_>, place: &PathRef) -> Result<Vec<Vec<u8>>, QueryError> {
+pub fn xattr_names(view: &dyn View, caller: AccessContext<'_>, place: &PathRef) -> Result<Vec<Vec<u8>>, QueryError> {
     let row = find(view, caller, place)?;
     Ok(xattr::names(caller, &row))
 }
 
 /// Returns the value of an extended attribute.
-pub fn xattr(view: &impl View, caller: AccessContext<'_>, place: &PathRef, name: &[u8]) -> Result<Vec<u8>, QueryError> {
+pub fn xattr(view: &dyn View, caller: AccessContext<'_>, place: &PathRef, name: &[u8]) -> Result<Vec<u8>, QueryError> {
     let row = find(view, caller, place)?;
     xattr::get(view, caller, &row, name, || path::show(place))
 }
@@ -246,7 +246,7 @@ pub struct ExtentMap {
 
 /// Returns at most `limit` data ranges of a file, starting at `offset`. The gaps are holes.
 pub fn extents(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     place: &PathRef,
     offset: u64,
@@ -275,7 +275,7 @@ pub fn extents(
 
 /// Returns at most `limit` extents that overlap `from..end`, and the offset up to which the list is complete.
 fn locate_extents(
-    view: &impl View,
+    view: &dyn View,
     inode: InodeId,
     (from, end): (u64, u64),
     limit: usize,
@@ -322,16 +322,16 @@ fn locate_extents(
 }
 
 /// Returns the absolute path of an inode by its first name in the tree, or `None` if it has no such name.
-pub fn path(view: &impl View, inode: InodeId) -> Result<Option<Vec<u8>>, ViewError> {
+pub fn path(view: &dyn View, inode: InodeId) -> Result<Option<Vec<u8>>, ViewError> {
     resolve::path_to(view, inode)
 }
 
 /// Returns the directory and the first name of an inode, without checking that the directory is still in the tree.
-pub fn parent(view: &impl View, inode: InodeId) -> Result<Option<(InodeId, Vec<u8>)>, ViewError> {
+pub fn parent(view: &dyn View, inode: InodeId) -> Result<Option<(InodeId, Vec<u8>)>, ViewError> {
     Ok(resolve::first_slot(view, inode)?.map(|slot| (slot.directory, slot.name)))
 }
 
-pub(crate) fn find(view: &impl View, caller: AccessContext<'_>, place: &PathRef) -> Result<InodeRow, QueryError> {
+pub(crate) fn find(view: &dyn View, caller: AccessContext<'_>, place: &PathRef) -> Result<InodeRow, QueryError> {
     let row = resolve::find_inode(view, caller, place).map(|(_, row)| row);
     if matches!(row, Err(QueryError::Refused(Error::NotFound { .. }))) && view.system()?.is_none() {
         return Err(Error::NotFormatted.into());
@@ -339,7 +339,7 @@ pub(crate) fn find(view: &impl View, caller: AccessContext<'_>, place: &PathRef)
     row
 }
 
-pub(crate) fn attributes(view: &impl View, row: &InodeRow) -> Result<Attributes, ViewError> {
+pub(crate) fn attributes(view: &dyn View, row: &InodeRow) -> Result<Attributes, ViewError> {
     let directory = view.directory_of(row)?;
     let object = inode_state::object_state(row, directory.as_ref());
     Ok(Attributes { object, ..row.attributes(directory.as_ref()) })

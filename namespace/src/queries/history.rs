@@ -58,7 +58,7 @@ pub struct HistoryPage {
 
 /// Returns one page of the history of a bucket in a snapshot. Requires the owner of the bucket.
 pub fn history(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     (directory, snapshot): (InodeId, SnapshotId),
     bucket: InodeId,
@@ -100,15 +100,15 @@ pub fn history(
     Ok(HistoryPage { items, resume: keys.last().filter(|_| keys.len() == PAGE).cloned() })
 }
 
-struct HistoryReader<'a, V> {
-    present: &'a V,
-    past: SnapshotView<'a, V>,
+struct HistoryReader<'a> {
+    present: &'a dyn View,
+    past: SnapshotView<'a>,
     bucket: BucketDirectory,
 }
 
-impl<V: View> HistoryReader<'_, V> {
+impl HistoryReader<'_> {
     /// Returns the versions that a row concerns, if it differs in another snapshot.
-    fn changed_items(&self, other: &SnapshotView<'_, V>, row_key: &[u8]) -> Outcome<Vec<HistoryItem>> {
+    fn changed_items(&self, other: &SnapshotView<'_>, row_key: &[u8]) -> Outcome<Vec<HistoryItem>> {
         let states = [other.with_history(), self.past.with_history()];
         if states[0].get(row_key)? == states[1].get(row_key)? {
             return Ok(Vec::new());

@@ -16,7 +16,7 @@ const PAGE: usize = 1000;
 
 /// Returns the path of a file in a snapshot for each of these blocks that one holds. It reads the preserved extents of all snapshots.
 pub fn paths_in_snapshots(
-    view: &impl View,
+    view: &dyn View,
     blocks: &BTreeSet<BlockId>,
 ) -> Result<BTreeMap<BlockId, Vec<u8>>, ViewError> {
     let mut paths = BTreeMap::new();
@@ -45,7 +45,7 @@ pub fn paths_in_snapshots(
     Ok(paths)
 }
 
-fn path(view: &impl View, (directory, snapshot): (InodeId, SnapshotId), file: InodeId) -> Result<Vec<u8>, QueryError> {
+fn path(view: &dyn View, (directory, snapshot): (InodeId, SnapshotId), file: InodeId) -> Result<Vec<u8>, QueryError> {
     let name = snapshots::require(view, directory, snapshot)?.snapshot.name;
     let past = SnapshotView::open(view, AccessContext::SYSTEM, directory, snapshot)?;
     let inside = path_in_snapshot(&past, AccessContext::SYSTEM, file)?;

@@ -38,7 +38,7 @@ pub enum ResolvedIdentity {
 }
 
 /// Looks up a public key, in two to four reads.
-pub fn identity(view: &impl View, public_key: &PublicKey, now: Timestamp) -> Result<ResolvedIdentity, ViewError> {
+pub fn identity(view: &dyn View, public_key: &PublicKey, now: Timestamp) -> Result<ResolvedIdentity, ViewError> {
     Ok(match view.row(&key::identity(public_key))? {
         None => resolve_login(view, public_key, now)?,
         Some(KeyHolder::Node { name }) => match view.row::<NodeKeyRow>(&key::node_key(&name))? {
@@ -56,7 +56,7 @@ pub fn identity(view: &impl View, public_key: &PublicKey, now: Timestamp) -> Res
 }
 
 /// Applies invariant 1 of module `logins`.
-fn resolve_login(view: &impl View, public_key: &PublicKey, now: Timestamp) -> Result<ResolvedIdentity, ViewError> {
+fn resolve_login(view: &dyn View, public_key: &PublicKey, now: Timestamp) -> Result<ResolvedIdentity, ViewError> {
     let Some(login) = view.row::<LoginRow>(&key::login(public_key))? else { return Ok(ResolvedIdentity::Unknown) };
     let user: Option<UserRow> = view.row(&key::user(&login.user))?;
     Ok(match user.filter(|user| !user.is_disabled() && user.epoch() == login.epoch) {
@@ -66,7 +66,7 @@ fn resolve_login(view: &impl View, public_key: &PublicKey, now: Timestamp) -> Re
     })
 }
 
-fn resolve_user(view: &impl View, public_key: &PublicKey) -> Result<ResolvedIdentity, ViewError> {
+fn resolve_user(view: &dyn View, public_key: &PublicKey) -> Result<ResolvedIdentity, ViewError> {
     let Some((access_key, row)) = identities::access_key_with(view, public_key)? else {
         return Ok(ResolvedIdentity::Revoked);
     };
@@ -91,7 +91,7 @@ pub struct KeyedNode {
 }
 
 /// Returns all nodes that have a key, sorted by name.
-pub fn keyed_nodes(view: &impl View) -> Result<Vec<KeyedNode>, ViewError> {
+pub fn keyed_nodes(view: &dyn View) -> Result<Vec<KeyedNode>, ViewError> {
     let nodes = identities::nodes(view)?.into_iter();
     Ok(nodes.map(|(name, NodeKeyRow { key, datanode })| KeyedNode { name, key, datanode }).collect())
 }

@@ -29,7 +29,7 @@ pub struct KeyUses {
 }
 
 /// Counts the uses of a key. It reads all inodes and blocks, so it must not run on a thread that serves requests.
-pub fn key_uses(view: &impl View, key: KeyId, now: Timestamp) -> Result<KeyUses, ViewError> {
+pub fn key_uses(view: &dyn View, key: KeyId, now: Timestamp) -> Result<KeyUses, ViewError> {
     let mut uses = KeyUses::default();
     let is_under_key = |cipher: Option<Cipher>| cipher.is_some_and(|cipher| cipher.key == key);
     for range in key::inode_ranges() {
@@ -84,7 +84,7 @@ fn names_key(row: &InodeRow, key: KeyId) -> bool {
 }
 
 fn for_each_row(
-    view: &impl View,
+    view: &dyn View,
     mut range: KeyRange,
     mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), ViewError>,
 ) -> Result<(), ViewError> {

@@ -55,7 +55,7 @@ pub struct BucketSummary {
 /// Returns the object at a key with the locations of the bytes `[offset, offset + length)`, like [`super::open`]. The
 /// part list is included only with `with_parts`.
 pub fn open_key(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     bucket: &str,
     key: &[u8],
@@ -81,7 +81,7 @@ pub struct OpenedVersion {
 
 /// Returns a version of an object as [`open_key`] does, or else the latest one.
 pub fn open_version(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     (bucket, key): (&str, &[u8]),
     version: Option<VersionId>,
@@ -114,7 +114,7 @@ pub fn open_version(
 }
 
 fn open_row(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     key: &ObjectKey,
     row: &InodeRow,
@@ -147,7 +147,7 @@ fn open_row(
 }
 
 /// Returns a bucket. Fails if it does not exist or the caller cannot reach it.
-pub fn bucket(view: &impl View, caller: AccessContext<'_>, name: &str) -> Result<BucketSummary, QueryError> {
+pub fn bucket(view: &dyn View, caller: AccessContext<'_>, name: &str) -> Result<BucketSummary, QueryError> {
     let row = bucket::open(view, caller, name)?;
     let (entry, _) = access::directory_entry(view, row.inode)?;
     let mut bucket = describe_bucket(view, name.to_owned(), row)?;
@@ -161,7 +161,7 @@ pub fn bucket(view: &impl View, caller: AccessContext<'_>, name: &str) -> Result
 }
 
 /// Returns at most `limit` buckets that follow `after`, sorted by name.
-pub fn buckets(view: &impl View, after: &str, limit: usize) -> Result<Vec<BucketSummary>, ViewError> {
+pub fn buckets(view: &dyn View, after: &str, limit: usize) -> Result<Vec<BucketSummary>, ViewError> {
     let mut range = key::buckets().after(key::bucket(after));
     let mut buckets = Vec::new();
     // An empty result ends a listing, so a page that has only buckets of removed trees is skipped.
@@ -179,7 +179,7 @@ pub fn buckets(view: &impl View, after: &str, limit: usize) -> Result<Vec<Bucket
     Ok(buckets)
 }
 
-fn describe_bucket(view: &impl View, name: String, row: BucketRow) -> Result<BucketSummary, ViewError> {
+fn describe_bucket(view: &dyn View, name: String, row: BucketRow) -> Result<BucketSummary, ViewError> {
     let directory: DirectoryRow = view.require(&key::directory(row.inode))?;
     let (entry, _) = access::directory_entry(view, row.inode)?;
     let attributes = entry.attributes(Some(&directory));
@@ -195,7 +195,7 @@ fn describe_bucket(view: &impl View, name: String, row: BucketRow) -> Result<Buc
 }
 
 /// Returns an access key. Requires the superuser.
-pub fn access_key(view: &impl View, caller: AccessContext<'_>, id: &str) -> Result<ResolvedAccessKey, QueryError> {
+pub fn access_key(view: &dyn View, caller: AccessContext<'_>, id: &str) -> Result<ResolvedAccessKey, QueryError> {
     access_keys::check_rights(caller, id)?;
     let row: Option<AccessKeyRow> = view.row(&key::access_key(id))?;
     let row = row.ok_or_else(|| Error::NotFound { place: format!("access key {id}") })?;
@@ -203,7 +203,7 @@ pub fn access_key(view: &impl View, caller: AccessContext<'_>, id: &str) -> Resu
 }
 
 /// Applies the current principal and state of the key's user (invariant 3 of module `users`).
-fn resolve_user(view: &impl View, mut row: AccessKeyRow) -> Result<ResolvedAccessKey, ViewError> {
+fn resolve_user(view: &dyn View, mut row: AccessKeyRow) -> Result<ResolvedAccessKey, ViewError> {
     let user: Option<UserRow> = match &row.user {
         Some(name) => Some(view.require(&key::user(name))?),
         None => None,
@@ -216,18 +216,18 @@ fn resolve_user(view: &impl View, mut row: AccessKeyRow) -> Result<ResolvedAcces
 }
 
 /// Returns a user. This needs no permission.
-pub fn user(view: &impl View, name: &str) -> Result<UserRow, QueryError> {
+pub fn user(view: &dyn View, name: &str) -> Result<UserRow, QueryError> {
     users::require(view, name)
 }
 
 /// Returns at most `limit` users that follow `after`, sorted by name.
-pub fn users(view: &impl View, after: &str, limit: usize) -> Result<Vec<(String, UserRow)>, ViewError> {
+pub fn users(view: &dyn View, after: &str, limit: usize) -> Result<Vec<(String, UserRow)>, ViewError> {
     users::page(view, after, limit.min(MAX_PAGE))
 }
 
 /// Returns at most `limit` access keys that follow `after`, sorted by id. Requires the superuser.
 pub fn access_keys(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     after: &str,
     limit: usize,

@@ -47,7 +47,7 @@ pub struct SelectedEvents {
 ///
 /// A rename can exceed `limit` by one.
 pub fn read_notifications(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     id: SubscriptionId,
     from: u64,
@@ -73,7 +73,7 @@ pub fn read_notifications(
 }
 
 /// Returns the owner of a directory, unless it was removed.
-fn owner_of(view: &impl View, inode: InodeId) -> Result<Option<Principal>, ViewError> {
+fn owner_of(view: &dyn View, inode: InodeId) -> Result<Option<Principal>, ViewError> {
     let Some(directory) = view.directory(inode)? else { return Ok(None) };
     let entry = view.entry(directory.parent, &directory.name)?.filter(|row| row.inode == inode);
     Ok(entry.map(|row| Principal { uid: row.uid, gid: row.gid, groups: Vec::new(), path_check: None, verbatim: None }))

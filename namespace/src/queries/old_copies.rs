@@ -21,7 +21,7 @@ pub enum OldCopyHolder {
 
 /// Returns the holder of a block from which extents of the file `inode` have just been moved.
 pub fn old_copy_holder(
-    view: &impl View,
+    view: &dyn View,
     inode: InodeId,
     block: BlockId,
     now: Timestamp,
@@ -40,7 +40,7 @@ pub fn old_copy_holder(
 }
 
 /// Counts the snapshots of the directories above, at and below an inode.
-pub fn overlapping_snapshots(view: &impl View, inode: InodeId) -> Result<u64, ViewError> {
+pub fn overlapping_snapshots(view: &dyn View, inode: InodeId) -> Result<u64, ViewError> {
     let nearest_directory = view.link(inode)?.map_or(inode, |link| link.parent);
     let mut count = 0;
     for (key, value) in view.page(&key::all_snapshot_settings(), usize::MAX)? {

@@ -13,12 +13,12 @@ use crate::model::{BlockRow, Rows, View, ViewError, codec, key};
 const MAX_REMEMBERED: usize = 100_000;
 
 /// Returns whether the replica index contains all blocks.
-pub fn is_complete(view: &impl View) -> Result<bool, ViewError> {
+pub fn is_complete(view: &dyn View) -> Result<bool, ViewError> {
     Ok(view.system()?.and_then(|system| system.replica_index) == Some(IndexCoverage::COMPLETE))
 }
 
 /// Returns the bytes of the committed blocks on each volume that has any, or `None` if the index is incomplete.
-pub fn volume_bytes(view: &impl View) -> Result<Option<BTreeMap<StorageId, u64>>, ViewError> {
+pub fn volume_bytes(view: &dyn View) -> Result<Option<BTreeMap<StorageId, u64>>, ViewError> {
     if !is_complete(view)? {
         return Ok(None);
     }
@@ -51,7 +51,7 @@ impl BlockCursor {
     }
 
     /// Returns a cursor over the blocks of these distinct volumes, in their order. If the index is incomplete, it returns all blocks.
-    pub fn on_volumes(view: &impl View, mut volumes: Vec<StorageId>) -> Result<Self, ViewError> {
+    pub fn on_volumes(view: &dyn View, mut volumes: Vec<StorageId>) -> Result<Self, ViewError> {
         if !is_complete(view)? {
             return Ok(Self::all());
         }
@@ -65,7 +65,7 @@ impl BlockCursor {
     }
 
     /// Returns the next blocks, for which it reads about `limit` rows.
-    pub fn next_blocks(&mut self, view: &impl View, limit: usize) -> Result<Vec<(BlockId, BlockRow)>, ViewError> {
+    pub fn next_blocks(&mut self, view: &dyn View, limit: usize) -> Result<Vec<(BlockId, BlockRow)>, ViewError> {
         if self.ranks.is_none() {
             let page = blocks(view, self.after, limit)?;
             self.after = page.last().map(|(block, _)| *block).or(self.after);
@@ -83,7 +83,7 @@ impl BlockCursor {
     }
 
     /// Returns the next replicated blocks and stripes, for which it reads about `limit` rows.
-    pub fn next_data(&mut self, view: &impl View, limit: usize) -> Result<Vec<ProtectedData>, ViewError> {
+    pub fn next_data(&mut self, view: &dyn View, limit: usize) -> Result<Vec<ProtectedData>, ViewError> {
         if self.ranks.is_none() {
             let (page, next) = protected_data(view, self.after, limit)?;
             self.after = next;
@@ -110,7 +110,7 @@ impl BlockCursor {
     /// Calls `visit` for the next entries of the index. It returns the number of further rows that it has read.
     fn visit_replicas(
         &mut self,
-        view: &impl View,
+        view: &dyn View,
         mut limit: usize,
         mut visit: impl FnMut(&mut Self, StorageId, BlockId, BlockRow) -> Result<usize, ViewError>,
     ) -> Result<(), ViewError> {

@@ -14,7 +14,7 @@ use crate::rules::{journals, locks, results};
 
 /// Returns the lowest lock of another owner that conflicts with `request`, or `None` if there is no conflict.
 pub fn lock_holder(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     session: SessionId,
     inode: InodeId,
@@ -31,7 +31,7 @@ pub fn lock_holder(
 }
 
 /// Returns at most `limit` existing sessions that follow `after`, in id order.
-pub fn sessions(view: &impl View, after: Option<SessionId>, limit: usize) -> Result<Vec<SessionId>, ViewError> {
+pub fn sessions(view: &dyn View, after: Option<SessionId>, limit: usize) -> Result<Vec<SessionId>, ViewError> {
     let mut range = key::sessions();
     if let Some(after) = after {
         range = range.after(key::session(after));
@@ -41,12 +41,12 @@ pub fn sessions(view: &impl View, after: Option<SessionId>, limit: usize) -> Res
 }
 
 /// Returns the owner of a session, or `None` if it is unknown or the session has ended.
-pub fn owner_of(view: &impl View, session: SessionId) -> Result<Option<SessionOwner>, ViewError> {
+pub fn owner_of(view: &dyn View, session: SessionId) -> Result<Option<SessionOwner>, ViewError> {
     Ok(view.session(session)?.and_then(|row| row.owner))
 }
 
 /// Returns the description that the client supplied, or `None` if the session has ended.
-pub fn client_of(view: &impl View, session: SessionId) -> Result<Option<String>, ViewError> {
+pub fn client_of(view: &dyn View, session: SessionId) -> Result<Option<String>, ViewError> {
     Ok(view.session(session)?.map(|row| row.client))
 }
 
@@ -63,11 +63,7 @@ pub struct SessionSummary {
 }
 
 /// Describes a session, with at most `limit` locked files. Returns `None` if it has ended.
-pub fn session_summary(
-    view: &impl View,
-    session: SessionId,
-    limit: usize,
-) -> Result<Option<SessionSummary>, ViewError> {
+pub fn session_summary(view: &dyn View, session: SessionId, limit: usize) -> Result<Option<SessionSummary>, ViewError> {
     let Some(row) = view.session(session)? else { return Ok(None) };
     let index_rows = view.page(&key::locked_inodes(session), limit)?;
     let locked = index_rows.iter().map(|(index_key, _)| key::inode_of_session(index_key)).collect::<Result<_, _>>()?;
@@ -94,7 +90,7 @@ pub struct UnclosedFile {
 }
 
 /// Returns at most `limit` files that await recovery and follow `after`, in inode order.
-pub fn recovering(view: &impl View, after: Option<InodeId>, limit: usize) -> Result<Vec<UnclosedFile>, ViewError> {
+pub fn recovering(view: &dyn View, after: Option<InodeId>, limit: usize) -> Result<Vec<UnclosedFile>, ViewError> {
     let mut unclosed_files = Vec::new();
     for inode in open_files(view, LeaseRow::RECOVERY, after, limit)? {
         let lease: LeaseRow = view.require(&key::lease(inode))?;
@@ -126,7 +122,7 @@ pub fn recovering(view: &impl View, after: Option<InodeId>, limit: usize) -> Res
 }
 
 /// Returns at most `limit` files whose write journals wait for recovery.
-pub fn recovering_journals(view: &impl View, limit: usize) -> Result<Vec<UnclosedFile>, ViewError> {
+pub fn recovering_journals(view: &dyn View, limit: usize) -> Result<Vec<UnclosedFile>, ViewError> {
     let to_unclosed_file = |journal: JournalRow| {
         let block = journal.block;
         let kept_inline = ByteSize::new(journal.checkpoint);
@@ -138,7 +134,7 @@ pub fn recovering_journals(view: &impl View, limit: usize) -> Result<Vec<Unclose
 
 /// Returns at most `limit` files that a session is writing and that follow `after`, in inode order.
 pub fn open_files(
-    view: &impl View,
+    view: &dyn View,
     session: SessionId,
     after: Option<InodeId>,
     limit: usize,
@@ -151,18 +147,18 @@ pub fn open_files(
 }
 
 /// Returns the session that owns the lease of a file, or `None` if there is no lease or the file is being recovered.
-pub fn writer(view: &impl View, inode: InodeId) -> Result<Option<SessionId>, ViewError> {
+pub fn writer(view: &dyn View, inode: InodeId) -> Result<Option<SessionId>, ViewError> {
     let lease = view.lease(inode)?;
     Ok(lease.filter(|lease| !lease.is_recovering()).map(|lease| lease.owner()))
 }
 
 /// Like [`writer`], but resolves a path first.
-pub fn holder(view: &impl View, caller: AccessContext<'_>, place: &PathRef) -> Result<Option<SessionId>, QueryError> {
+pub fn holder(view: &dyn View, caller: AccessContext<'_>, place: &PathRef) -> Result<Option<SessionId>, QueryError> {
     let row = files::find(view, caller, place)?;
     Ok(writer(view, row.inode)?)
 }
 
 /// Returns the stored result of an operation, if its session still has it.
-pub fn known_result(view: &impl View, origin: CommandOrigin) -> Result<Option<Result<Reply, Error>>, ViewError> {
+pub fn known_result(view: &dyn View, origin: CommandOrigin) -> Result<Option<Result<Reply, Error>>, ViewError> {
     results::known_result(view, origin)
 }

@@ -34,7 +34,7 @@ pub struct DirectorySnapshots {
 
 /// Returns a directory with all of its snapshots, or with the one of a name. Returns `None` if it does not allow snapshots.
 pub fn snapshot_directory(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     place: &PathRef,
     name: Option<&str>,
@@ -59,7 +59,7 @@ pub fn snapshot_directory(
 /// Returns a page of the directories that allow snapshots and that the caller may search, and the inode after which the next page
 /// begins. Each has only the newest snapshot that a mirror has taken.
 pub fn snapshot_directories(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     after: InodeId,
 ) -> Result<(Vec<DirectorySnapshots>, Option<InodeId>), ViewError> {
@@ -79,7 +79,7 @@ pub fn snapshot_directories(
 }
 
 /// Returns the directories and intervals of the schedules that are due. Those in the trash, or in a round of a mirror, are suspended.
-pub fn due_snapshots(view: &impl View, now: Timestamp) -> Result<Vec<(InodeId, u64)>, ViewError> {
+pub fn due_snapshots(view: &dyn View, now: Timestamp) -> Result<Vec<(InodeId, u64)>, ViewError> {
     let mut due = Vec::new();
     for (key, value) in view.page(&key::all_snapshot_settings(), usize::MAX)? {
         let directory = key::owner_of(&key)?;
@@ -94,7 +94,7 @@ pub fn due_snapshots(view: &impl View, now: Timestamp) -> Result<Vec<(InodeId, u
 }
 
 /// Returns the totals of all snapshots.
-pub fn snapshot_totals(view: &impl View) -> Result<SnapshotTotals, ViewError> {
+pub fn snapshot_totals(view: &dyn View) -> Result<SnapshotTotals, ViewError> {
     Ok(view.system()?.and_then(|system| system.snapshots).unwrap_or_default())
 }
 
@@ -111,7 +111,7 @@ pub struct SnapshotSpace {
 
 /// Returns the space of the next page of a snapshot. `after` is empty for the first page.
 pub fn snapshot_space(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     (directory, snapshot): (InodeId, SnapshotId),
     after: &[u8],
@@ -140,8 +140,8 @@ pub fn snapshot_space(
 }
 
 /// Returns the path of an inode in a snapshot, relative to its directory.
-pub fn path_in_snapshot<V: View>(
-    view: &SnapshotView<'_, V>,
+pub fn path_in_snapshot(
+    view: &SnapshotView<'_>,
     caller: AccessContext<'_>,
     inode: InodeId,
 ) -> Result<Vec<u8>, QueryError> {
@@ -159,8 +159,8 @@ pub struct InodeNames {
 }
 
 /// Returns the names of an inode in a snapshot, except for the first `skip`.
-pub fn names_in_snapshot<V: View>(
-    view: &SnapshotView<'_, V>,
+pub fn names_in_snapshot(
+    view: &SnapshotView<'_>,
     caller: AccessContext<'_>,
     inode: InodeId,
     skip: u32,

@@ -38,7 +38,7 @@ impl SubscriptionSummary {
 }
 
 /// Returns one target, or all of them. Requires the superuser.
-pub fn targets(view: &impl View, caller: AccessContext<'_>, name: Option<&str>) -> Result<Vec<TargetRow>, QueryError> {
+pub fn targets(view: &dyn View, caller: AccessContext<'_>, name: Option<&str>) -> Result<Vec<TargetRow>, QueryError> {
     subscriptions::check_operator(caller)?;
     match name {
         Some(name) => Ok(vec![subscriptions::require_target(view, name)?]),
@@ -49,7 +49,7 @@ pub fn targets(view: &impl View, caller: AccessContext<'_>, name: Option<&str>) 
 }
 
 /// Returns the rules of a bucket in their original order. If there are any, it requires the owner.
-pub fn rules(view: &impl View, caller: AccessContext<'_>, name: &str) -> Result<Vec<NotificationRule>, QueryError> {
+pub fn rules(view: &dyn View, caller: AccessContext<'_>, name: &str) -> Result<Vec<NotificationRule>, QueryError> {
     let directory = bucket::open(view, caller, name)?.inode;
     let mut rules = Vec::new();
     for row in subscriptions::of_bucket(view, name)? {
@@ -63,11 +63,11 @@ pub fn rules(view: &impl View, caller: AccessContext<'_>, name: &str) -> Result<
 }
 
 /// Returns all subscriptions, the oldest first. The caller must restrict them to the superuser.
-pub fn summaries(view: &impl View, now: Timestamp) -> Result<Vec<SubscriptionSummary>, ViewError> {
+pub fn summaries(view: &dyn View, now: Timestamp) -> Result<Vec<SubscriptionSummary>, ViewError> {
     subscriptions::all(view)?.into_iter().map(|row| summarize(view, row, now)).collect()
 }
 
-fn summarize(view: &impl View, row: SubscriptionRow, now: Timestamp) -> Result<SubscriptionSummary, ViewError> {
+fn summarize(view: &dyn View, row: SubscriptionRow, now: Timestamp) -> Result<SubscriptionSummary, ViewError> {
     let feed: FeedRow = view.require(&key::feed(row.directory))?;
     let pending = row.end_in(&feed) - row.next;
     let oldest: Option<EventRow> = (pending > 0).then(|| view.require(&key::event(feed.id, row.next))).transpose()?;

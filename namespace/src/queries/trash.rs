@@ -26,7 +26,7 @@ pub struct TrashItem {
 /// Returns at most `limit` trash items that follow `after`, and whether there are more. A `uid` of `None` selects all
 /// users. Only the superuser can list the items of other users.
 pub fn trash(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     uid: Option<u32>,
     after: Option<(u32, TrashId)>,
@@ -53,12 +53,12 @@ pub fn trash(
 }
 
 /// Returns whether any trash item has expired at `now`.
-pub fn trash_is_due(view: &impl View, now: Timestamp) -> Result<bool, ViewError> {
+pub fn trash_is_due(view: &dyn View, now: Timestamp) -> Result<bool, ViewError> {
     Ok(!view.page(&key::trash_due_by(now), 1)?.is_empty())
 }
 
 /// Returns the total usage of the trash.
-pub fn trash_usage(view: &impl View) -> Result<Usage, ViewError> {
+pub fn trash_usage(view: &dyn View) -> Result<Usage, ViewError> {
     Ok(match trash::root(view)? {
         Some(trash_root) => view.require::<DirectoryRow>(&key::directory(trash_root))?.usage,
         None => Usage::default(),
@@ -67,7 +67,7 @@ pub fn trash_usage(view: &impl View) -> Result<Usage, ViewError> {
 
 /// Returns the correction to add to [`trash_usage`], which counts a coded file with its replicas, to count it with its
 /// share of the parity. It reads at most `limit` entries and extents.
-pub fn coded_trash_correction(view: &impl View, mut limit: usize) -> Result<i64, ViewError> {
+pub fn coded_trash_correction(view: &dyn View, mut limit: usize) -> Result<i64, ViewError> {
     let mut correction = 0;
     let mut directories = Vec::from_iter(trash::root(view)?);
     let mut codes = BTreeMap::new();

@@ -82,7 +82,7 @@ pub struct PartSummary {
 
 /// Returns one page of the uploads of a bucket.
 pub fn uploads(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     bucket: &str,
     query: &UploadQuery<'_>,
@@ -178,7 +178,7 @@ fn stored_properties(bytes: &[u8], cipher: Option<Cipher>) -> StoredValue {
 
 /// Returns an upload and at most `limit` of its parts with numbers greater than `after`.
 pub fn parts(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     name: &UploadName,
     after: u16,
@@ -222,7 +222,7 @@ pub struct AbandonedUpload {
 /// Scans at most `limit` uploads after `after`. Returns those that were created at or before `before` or whose bucket
 /// no longer exists, and the position to resume from, which is `None` at the end.
 pub fn abandoned_uploads(
-    view: &impl View,
+    view: &dyn View,
     after: Option<&AbandonedUpload>,
     before: Timestamp,
     limit: usize,
@@ -248,6 +248,6 @@ pub fn abandoned_uploads(
 }
 
 /// Returns the bytes of all parts of incomplete uploads, with all replicas.
-pub fn upload_bytes(view: &impl View) -> Result<u64, ViewError> {
+pub fn upload_bytes(view: &dyn View) -> Result<u64, ViewError> {
     upload::raw_bytes(view, key::all_parts())
 }

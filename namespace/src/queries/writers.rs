@@ -21,7 +21,7 @@ pub struct WrittenFile {
 ///
 /// With `for_block`, the quotas above the file must also have room for a full block.
 pub fn written_file(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     (writer, inode): (&str, InodeId),
     for_block: bool,
@@ -39,7 +39,7 @@ pub fn written_file(
 
 /// Returns attributes whose field `writing` covers every way in which a file is open for writing, and not only a lease.
 pub fn stat_with_writers(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     place: &PathRef,
 ) -> Result<Attributes, QueryError> {
@@ -49,7 +49,7 @@ pub fn stat_with_writers(
 }
 
 /// Returns whether a session belongs to a named writer.
-pub fn is_named_writer(view: &impl View, session: SessionId) -> Result<bool, ViewError> {
+pub fn is_named_writer(view: &dyn View, session: SessionId) -> Result<bool, ViewError> {
     Ok(view.session(session)?.is_some_and(|row| row.writer.is_some()))
 }
 
@@ -65,7 +65,7 @@ pub struct LeasedFile {
 
 /// Returns at most `limit` files under a lease that follow the inode `after`. Requires the superuser.
 pub fn leased_files(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     after: InodeId,
     limit: usize,

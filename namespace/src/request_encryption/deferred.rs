@@ -15,7 +15,7 @@ use crate::rules::access::AccessContext;
 use crate::rules::{delegations, file_keys};
 
 pub(super) fn encrypt(
-    view: &impl View,
+    view: &dyn View,
     secrets: &dyn SecretSource,
     session: Option<SessionId>,
     commit: &mut CommitDeferred,
@@ -54,7 +54,7 @@ struct HeldDelegation {
 }
 
 impl HeldDelegation {
-    fn load(view: &impl View, session: Option<SessionId>, directory: InodeId) -> Outcome<Option<Self>> {
+    fn load(view: &dyn View, session: Option<SessionId>, directory: InodeId) -> Outcome<Option<Self>> {
         if delegations::holder_of(view, directory)? != session {
             return Ok(None);
         }
@@ -62,7 +62,7 @@ impl HeldDelegation {
     }
 }
 
-fn select(view: &impl View, change: &DeferredChange, delegation: Option<HeldDelegation>) -> Outcome<KeySelection> {
+fn select(view: &dyn View, change: &DeferredChange, delegation: Option<HeldDelegation>) -> Outcome<KeySelection> {
     let Some(HeldDelegation { key }) = delegation else { return Ok(KeySelection::Unresolved) };
     Ok(match &change.command {
         DeferredCommand::OpenHandle(open) if open.create.is_some() => KeySelection::of_key(key),

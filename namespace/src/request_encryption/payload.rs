@@ -87,7 +87,7 @@ pub(super) fn withhold(payload: Payload<'_>) -> RequestEncryption {
 ///
 /// A difference is not refused here: `apply` checks permissions first, so the comparison reveals nothing to other users.
 pub(super) fn verify_write(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     write: &mut WriteExtents,
     row: Option<&InodeRow>,

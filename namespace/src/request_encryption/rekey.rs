@@ -14,7 +14,7 @@ use crate::rules::{resolve, xattr};
 /// Returns the command that gives a file a key, and encrypts its inline content and properties under the active version.
 /// Returns `None` if they are so already. It checks no permissions, and `salt` must be random.
 pub fn set_file_key(
-    view: &impl View,
+    view: &dyn View,
     secrets: &dyn SecretSource,
     inode: InodeId,
     key: KeyId,

@@ -56,7 +56,7 @@ impl KeySelection {
 }
 
 pub(super) fn select(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     command: &Command,
     options: &KeyOptions,
@@ -111,7 +111,7 @@ pub(super) fn select(
 
 /// Returns the name of the key that a new file would get, with `name` as the client's choice. Fails if the caller cannot use it.
 pub fn new_file_key(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     target: &FileTarget,
     name: Option<&str>,
@@ -120,13 +120,13 @@ pub fn new_file_key(
     key.map(|key| Ok(key_access::usable(view, caller, key)?.name)).transpose()
 }
 
-pub(super) fn existing_file(view: &impl View, caller: AccessContext<'_>, place: &PathRef) -> Outcome<KeySelection> {
+pub(super) fn existing_file(view: &dyn View, caller: AccessContext<'_>, place: &PathRef) -> Outcome<KeySelection> {
     // A symbolic link may lead to an encrypted file.
     let file = find_inode(view, caller, place)?.filter(|row| matches!(row.body, InodeBody::File(_)));
     Ok(file.map_or(KeySelection::Unresolved, KeySelection::of_row))
 }
 
-fn find_inode(view: &impl View, caller: AccessContext<'_>, place: &PathRef) -> Outcome<Option<InodeRow>> {
+fn find_inode(view: &dyn View, caller: AccessContext<'_>, place: &PathRef) -> Outcome<Option<InodeRow>> {
     Ok(unless_refused(resolve::find_inode(view, caller, place))?.map(|(_, row)| row))
 }
 
@@ -138,13 +138,13 @@ fn unless_refused<T>(outcome: Outcome<T>) -> Outcome<Option<T>> {
 }
 
 /// Resolves the places of one command. Each lookup must succeed if that of `apply` does, or the client would retry forever.
-struct KeySelector<'a, V> {
-    view: &'a V,
+struct KeySelector<'a> {
+    view: &'a dyn View,
     caller: AccessContext<'a>,
     name: Option<&'a str>,
 }
 
-impl<V: View> KeySelector<'_, V> {
+impl KeySelector<'_> {
     /// Returns the key that the client has chosen, or else that of the directory.
     fn choose(&self, directory: Option<InodeId>) -> Outcome<Option<KeyId>> {
         let inherited = directory.map(|directory| file_keys::nearest(self.view, directory)).transpose()?;

@@ -52,7 +52,7 @@ impl<'a> AccessContext<'a> {
     }
 
     /// Returns the caller of a query, with the supergroup read from the state.
-    pub fn of_query(view: &impl View, principal: Option<&'a Principal>) -> Result<Self, ViewError> {
+    pub fn of_query(view: &dyn View, principal: Option<&'a Principal>) -> Result<Self, ViewError> {
         let supergroup = match principal {
             Some(principal) if principal.uid != 0 => view.system()?.and_then(|system| system.supergroup),
             Some(_) | None => None,
@@ -122,7 +122,7 @@ impl<'a> AccessContext<'a> {
 
     /// Fails unless the caller can search `directory` and all its ancestors (invariant 2). The directory must be
     /// attached to the root. If the principal has a `path_check`, only `directory` is checked.
-    pub(crate) fn check_ancestors(self, view: &impl View, directory: InodeId) -> Outcome<()> {
+    pub(crate) fn check_ancestors(self, view: &dyn View, directory: InodeId) -> Outcome<()> {
         let Some(principal) = self.unprivileged_principal() else { return Ok(()) };
         let property = || AncestryProperty::SearchableBy(principal.clone());
         let search = |ancestor| -> Outcome<_> {
@@ -137,7 +137,7 @@ impl<'a> AccessContext<'a> {
     }
 
     /// Refuses unless the caller can reach an inode that has an entry in `directory`. A checked path need not have passed that entry.
-    pub(crate) fn check_ancestors_of_inode(self, view: &impl View, directory: InodeId) -> Outcome<()> {
+    pub(crate) fn check_ancestors_of_inode(self, view: &dyn View, directory: InodeId) -> Outcome<()> {
         if self.principal.is_some_and(|principal| principal.path_check.is_some()) {
             return Ok(());
         }
@@ -170,7 +170,7 @@ impl<'a> AccessContext<'a> {
     }
 
     /// Fails unless the caller may add entries to `directory`.
-    pub(crate) fn check_add(self, view: &impl View, directory: InodeId, place: impl FnOnce() -> String) -> Outcome<()> {
+    pub(crate) fn check_add(self, view: &dyn View, directory: InodeId, place: impl FnOnce() -> String) -> Outcome<()> {
         if self.unprivileged_principal().is_some() {
             let (row, _) = directory_entry(view, directory)?;
             self.check(&row, Right::Write, place)?;
@@ -182,7 +182,7 @@ impl<'a> AccessContext<'a> {
     /// paths for the error.
     pub(crate) fn check_remove(
         self,
-        view: &impl View,
+        view: &dyn View,
         directory: InodeId,
         row: &InodeRow,
         parent: impl FnOnce() -> String,
@@ -200,7 +200,7 @@ impl<'a> AccessContext<'a> {
     /// Fails unless the caller may remove the whole subtree of `root`. As for `rm -r`, this needs read, write and
     /// search permission on every non-empty directory. Also fails if more than [`MAX_CHECKED`] entries would have to be
     /// checked.
-    pub(crate) fn check_remove_below(self, view: &impl View, root: &InodeRow, place: &str) -> Outcome<()> {
+    pub(crate) fn check_remove_below(self, view: &dyn View, root: &InodeRow, place: &str) -> Outcome<()> {
         let Some(principal) = self.unprivileged_principal() else { return Ok(()) };
         let mut stack = vec![root.clone()];
         let mut checked_count = 0;
@@ -284,7 +284,7 @@ impl<'a> AccessContext<'a> {
 
     /// Applies inheritance from `directory` to a new inode: the group of a setgid directory, the setgid bit itself for
     /// a subdirectory, and the default access control list. As in HDFS, any directory can pass on its group.
-    pub(crate) fn inherit(self, view: &impl View, directory: InodeId, row: &mut InodeRow) -> Result<(), ViewError> {
+    pub(crate) fn inherit(self, view: &dyn View, directory: InodeId, row: &mut InodeRow) -> Result<(), ViewError> {
         let (parent_row, _) = directory_entry(view, directory)?;
         if parent_row.mode & SETGID != 0 || self.has_hadoop_permissions() {
             row.gid = parent_row.gid;
@@ -315,7 +315,7 @@ fn is_denied_by_sticky_bit(principal: &Principal, directory: &InodeRow, row: &In
 }
 
 /// Returns the inode row and the parent of a directory in the tree.
-pub(crate) fn directory_entry(view: &impl View, directory: InodeId) -> Result<(InodeRow, InodeId), ViewError> {
+pub(crate) fn directory_entry(view: &dyn View, directory: InodeId) -> Result<(InodeRow, InodeId), ViewError> {
     let DirectoryRow { parent, name, .. } = view.require(&key::directory(directory))?;
     Ok((view.require::<InodeRow>(&key::entry(parent, &name))?, parent))
 }

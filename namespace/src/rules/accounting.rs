@@ -40,8 +40,8 @@ impl EntryCountChange {
 
 /// Applies a change inside `directory` to its usage and the usage of all its ancestors. In a removed subtree, it stops
 /// at the top of that subtree.
-pub(crate) fn account<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn account(
+    txn: &mut Transaction<'_>,
     directory: InodeId,
     entries: EntryCountChange,
     delta: UsageChange,
@@ -69,7 +69,7 @@ pub(crate) fn account<V: View>(
 }
 
 /// Returns whether a directory exists, and has no quota at or above it.
-fn is_without_quota(view: &impl View, directory: InodeId) -> Result<bool, ViewError> {
+fn is_without_quota(view: &dyn View, directory: InodeId) -> Result<bool, ViewError> {
     let parent = |current| Ok(view.directory(current)?.filter(|row| row.quota.is_none()).map(|row| row.parent));
     holds_for_ancestry(view.ancestry(), || AncestryProperty::WithoutQuota, directory, parent)
 }
@@ -77,8 +77,8 @@ fn is_without_quota(view: &impl View, directory: InodeId) -> Result<bool, ViewEr
 /// Applies each change to its directory and to all above, and writes each of these rows once.
 ///
 /// A change of a directory that no longer exists is dropped: the removal of that directory subtracted sums that lacked it.
-pub(crate) fn settle<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn settle(
+    txn: &mut Transaction<'_>,
     pending_changes: impl IntoIterator<Item = (InodeId, UsageChange)>,
 ) -> Result<(), ViewError> {
     let mut totals: BTreeMap<InodeId, UsageChange> = BTreeMap::new();
@@ -104,8 +104,8 @@ pub(crate) fn settle<V: View>(
 }
 
 /// Updates the usage of one directory, and returns its parent.
-fn update_directory<V: View>(
-    txn: &mut Transaction<'_, V>,
+fn update_directory(
+    txn: &mut Transaction<'_>,
     directory: InodeId,
     mut row: DirectoryRow,
     entries: EntryCountChange,
@@ -145,8 +145,8 @@ fn update_directory<V: View>(
 
 /// Applies a usage change that leaves the entries of `directory` unchanged, such as a new file length or replication
 /// factor.
-pub(crate) fn account_change<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn account_change(
+    txn: &mut Transaction<'_>,
     directory: InodeId,
     delta: UsageChange,
 ) -> Result<(), ViewError> {
@@ -154,18 +154,14 @@ pub(crate) fn account_change<V: View>(
 }
 
 /// Adjusts the count of protected directories after a directory has gained or lost its snapshots or versioning.
-pub(crate) fn account_guarded<V: View>(
-    txn: &mut Transaction<'_, V>,
-    directory: InodeId,
-    guarded: i64,
-) -> Result<(), ViewError> {
+pub(crate) fn account_guarded(txn: &mut Transaction<'_>, directory: InodeId, guarded: i64) -> Result<(), ViewError> {
     account_change(txn, directory, UsageChange { guarded, ..UsageChange::default() })
 }
 
 /// Adds usage to `to` after a file's counting directory has changed from `from`, and exempts it from quotas. The caller
 /// subtracts it from `from`, as for any removed name.
-pub(crate) fn transfer_usage<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn transfer_usage(
+    txn: &mut Transaction<'_>,
     from: InodeId,
     to: InodeId,
     delta: UsageChange,

@@ -110,21 +110,21 @@ impl ObjectKey {
 }
 
 /// Returns a bucket. Fails if it does not exist or the caller cannot search the path to it.
-pub(crate) fn open(view: &impl View, caller: AccessContext<'_>, name: &str) -> Outcome<BucketRow> {
+pub(crate) fn open(view: &dyn View, caller: AccessContext<'_>, name: &str) -> Outcome<BucketRow> {
     let bucket = find(view, name)?.ok_or_else(|| Error::NoSuchBucket { bucket: name.to_owned() })?;
     caller.check_ancestors(view, bucket.inode)?;
     Ok(bucket)
 }
 
 /// Returns a bucket, or `None` if it does not exist or its directory was removed.
-pub(crate) fn find(view: &impl View, name: &str) -> Result<Option<BucketRow>, ViewError> {
+pub(crate) fn find(view: &dyn View, name: &str) -> Result<Option<BucketRow>, ViewError> {
     let Some(bucket) = view.row::<BucketRow>(&key::bucket(name))? else { return Ok(None) };
     Ok(if resolve::is_attached(view, bucket.inode)? { Some(bucket) } else { None })
 }
 
 /// Returns the entry and inode of the object at a key, if there is one.
 pub(crate) fn lookup(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     bucket: &BucketRow,
     key: &ObjectKey,
@@ -149,7 +149,7 @@ pub(crate) fn lookup(
     Ok(is_object.then(|| (EntryRef { directory, name: last.as_bytes().to_vec() }, row)))
 }
 
-fn has_keys_as_listed(view: &impl View) -> Result<bool, ViewError> {
+fn has_keys_as_listed(view: &dyn View) -> Result<bool, ViewError> {
     Ok(view.system()?.is_some_and(|system| system.level >= KEYS_AS_LISTED))
 }
 
@@ -173,7 +173,7 @@ pub(crate) fn has_original_content(row: &InodeRow) -> Result<bool, ViewError> {
 }
 
 /// Returns the opaque metadata of an object, which is empty if it has none.
-pub(crate) fn properties(view: &impl View, row: &InodeRow) -> Result<StoredValue, ViewError> {
+pub(crate) fn properties(view: &dyn View, row: &InodeRow) -> Result<StoredValue, ViewError> {
     xattr::stored_value(view, row, PROPERTIES).map(Option::unwrap_or_default)
 }
 
@@ -187,8 +187,8 @@ fn stored_etag(row: &InodeRow) -> Result<Option<EtagRow>, ViewError> {
 
 /// Stores the etag, properties and attributes of a new object. The etag is stored first, so that it fits into the inode
 /// row, where listings read it.
-pub(crate) fn describe<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn describe(
+    txn: &mut Transaction<'_>,
     row: &mut InodeRow,
     etag: Option<&str>,
     properties: &[u8],
@@ -236,8 +236,8 @@ pub(crate) fn check(condition: Option<&ObjectCondition>, object: Option<&InodeRo
 }
 
 /// Returns the slot of a key, and creates its missing parents as implicit directories (invariant 3).
-pub(crate) fn slot_of<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn slot_of(
+    txn: &mut Transaction<'_>,
     bucket: &BucketRow,
     key: &ObjectKey,
     owner: (u32, u32),
@@ -265,8 +265,8 @@ pub(crate) fn slot_of<V: View>(
 }
 
 /// Like [`slot_of`], but for a file: also removes a directory in the slot that no listing shows.
-pub(crate) fn slot_for_file<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn slot_for_file(
+    txn: &mut Transaction<'_>,
     bucket: &BucketRow,
     key: &ObjectKey,
     owner: (u32, u32),
@@ -283,7 +283,7 @@ pub(crate) fn slot_for_file<V: View>(
 /// Returns the directories of a tree, parents first, if all are implicit and there is nothing else in it.
 ///
 /// Another interface leaves such a tree when it removes the last file below a prefix.
-pub(crate) fn unlisted_tree(view: &impl View, root: &InodeRow) -> Result<Option<Vec<InodeId>>, ViewError> {
+pub(crate) fn unlisted_tree(view: &dyn View, root: &InodeRow) -> Result<Option<Vec<InodeId>>, ViewError> {
     if root.body != InodeBody::Directory || !has_keys_as_listed(view)? {
         return Ok(None);
     }
@@ -313,7 +313,7 @@ impl DirectoryRow {
     }
 }
 
-fn remove_directory<V: View>(txn: &mut Transaction<'_, V>, directory: InodeId) -> Outcome<()> {
+fn remove_directory(txn: &mut Transaction<'_>, directory: InodeId) -> Outcome<()> {
     let row: DirectoryRow = txn.rows.require(&key::directory(directory))?;
     let (entry, _) = access::directory_entry(&txn.rows, directory)?;
     let place = PathRef { base: directory, path: Vec::new() };
@@ -322,11 +322,7 @@ fn remove_directory<V: View>(txn: &mut Transaction<'_, V>, directory: InodeId) -
     tree::detach(txn, &place, &slot, &entry, false)
 }
 
-pub(crate) fn set_implicit<V: View>(
-    txn: &mut Transaction<'_, V>,
-    directory: InodeId,
-    implicit: bool,
-) -> Result<(), ViewError> {
+pub(crate) fn set_implicit(txn: &mut Transaction<'_>, directory: InodeId, implicit: bool) -> Result<(), ViewError> {
     let row: DirectoryRow = txn.rows.require(&key::directory(directory))?;
     if row.implicit != implicit {
         txn.put_directory(directory, &DirectoryRow { implicit, ..row });
@@ -337,7 +333,7 @@ pub(crate) fn set_implicit<V: View>(
 
 /// Removes empty implicit directories from `directory` up to, but excluding, `root`. Stops at the first directory that
 /// the caller may not remove.
-pub(crate) fn prune<V: View>(txn: &mut Transaction<'_, V>, root: InodeId, directory: InodeId) -> Outcome<()> {
+pub(crate) fn prune(txn: &mut Transaction<'_>, root: InodeId, directory: InodeId) -> Outcome<()> {
     let mut current = directory;
     while current != root {
         let row: DirectoryRow = txn.rows.require(&key::directory(current))?;

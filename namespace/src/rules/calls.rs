@@ -10,7 +10,7 @@ use crate::model::{CallId, Reply, Rows, View, ViewError, key};
 use crate::rules::transaction::Transaction;
 
 /// Returns the result that was stored for `time`, or in the period before it.
-pub fn result_of(view: &impl View, uid: u32, call: CallId, time: Timestamp) -> Result<Option<Reply>, ViewError> {
+pub fn result_of(view: &dyn View, uid: u32, call: CallId, time: Timestamp) -> Result<Option<Reply>, ViewError> {
     let period = call_period(time);
     match view.row(&key::call(period, uid, call))? {
         None => view.row(&key::call(period.saturating_sub(1), uid, call)),
@@ -19,12 +19,12 @@ pub fn result_of(view: &impl View, uid: u32, call: CallId, time: Timestamp) -> R
 }
 
 /// Stores the result of the caller's call at least until `time`.
-pub(crate) fn record<V: View>(txn: &mut Transaction<'_, V>, call: CallId, time: Timestamp, reply: &Reply) {
+pub(crate) fn record(txn: &mut Transaction<'_>, call: CallId, time: Timestamp, reply: &Reply) {
     txn.put(key::call(call_period(time.max(txn.now)), txn.caller.uid(), call), reply);
 }
 
 /// Returns the keys of at most `limit` expired results that follow the key `after`.
-pub fn expired(view: &impl View, now: Timestamp, after: &[u8], limit: u32) -> Result<Vec<Vec<u8>>, ViewError> {
+pub fn expired(view: &dyn View, now: Timestamp, after: &[u8], limit: u32) -> Result<Vec<Vec<u8>>, ViewError> {
     let range = key::calls_before(call_period(now).saturating_sub(1)).after(after.to_vec());
     if range.from >= range.to {
         return Ok(Vec::new());

@@ -18,20 +18,20 @@ use crate::rules::home::InodeLocation;
 use crate::rules::transaction::Transaction;
 
 /// Refuses a class that is not defined.
-pub(crate) fn check(view: &impl View, class: Option<ClassId>) -> Outcome<()> {
+pub(crate) fn check(view: &dyn View, class: Option<ClassId>) -> Outcome<()> {
     let Some(class) = class else { return Ok(()) };
     Ok(ClassTable::load(view)?.check(class).map_err(Error::from)?)
 }
 
 /// Makes a block committed, and starts its age (invariant 3). The caller stores the row.
-pub(crate) fn mark_committed<V: View>(txn: &Transaction<'_, V>, row: &mut BlockRow) {
+pub(crate) fn mark_committed(txn: &Transaction<'_>, row: &mut BlockRow) {
     row.state = BlockState::Committed;
     row.committed_at = (txn.level() >= class::SINCE).then_some(txn.now);
 }
 
 /// Returns the latest commit time of the blocks, ignoring missing blocks.
 pub fn latest_commit(
-    view: &impl View,
+    view: &dyn View,
     blocks: impl IntoIterator<Item = BlockId>,
 ) -> Result<Option<Timestamp>, ViewError> {
     let mut latest = None;
@@ -43,8 +43,8 @@ pub fn latest_commit(
 
 /// Changes the class of a file or a noncurrent version, and of the blocks of at most `limit` extents from `offset` on. Returns
 /// the offset at which to continue, if extents remain. The caller checks the rights and the class.
-pub(crate) fn change_file<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn change_file(
+    txn: &mut Transaction<'_>,
     (home, row): (&InodeLocation, &mut InodeRow),
     class: Option<ClassId>,
     (offset, limit): (u64, usize),
@@ -60,8 +60,8 @@ pub(crate) fn change_file<V: View>(
 }
 
 /// Changes the class of blocks.
-pub(crate) fn change_blocks<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn change_blocks(
+    txn: &mut Transaction<'_>,
     blocks: impl IntoIterator<Item = BlockId>,
     class: Option<ClassId>,
 ) -> Result<(), ViewError> {
@@ -76,7 +76,7 @@ pub(crate) fn change_blocks<V: View>(
 
 /// Returns at most `limit` whole extents that end behind `offset`, and the offset of the next one. An open block counts, too.
 pub(crate) fn extents_from(
-    view: &impl View,
+    view: &dyn View,
     inode: InodeId,
     offset: u64,
     limit: usize,

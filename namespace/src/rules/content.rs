@@ -45,7 +45,7 @@ pub(crate) struct ContentEditor {
 impl ContentEditor {
     /// Loads a file that the caller may change. The lease holder may change it too, unless a block is open. A named
     /// writer needs the lease, and no other permission.
-    pub(crate) fn load_for_change<V: View>(txn: &Transaction<'_, V>, place: &PathRef) -> Outcome<Self> {
+    pub(crate) fn load_for_change(txn: &Transaction<'_>, place: &PathRef) -> Outcome<Self> {
         let editor = Self::find(txn, place)?;
         if txn.gateway.is_some() {
             let inode = editor.row.inode;
@@ -73,7 +73,7 @@ impl ContentEditor {
     }
 
     /// Loads a file whose extents are to be shared. Fails if the caller cannot read it or a block is open.
-    pub(crate) fn load_for_sharing<V: View>(txn: &Transaction<'_, V>, place: &PathRef) -> Outcome<Self> {
+    pub(crate) fn load_for_sharing(txn: &Transaction<'_>, place: &PathRef) -> Outcome<Self> {
         let editor = Self::find(txn, place)?;
         txn.caller.check(&editor.row, Right::Read, || path::show(place))?;
         let lease = editor.lease(txn)?;
@@ -81,11 +81,11 @@ impl ContentEditor {
     }
 
     /// Loads a file by inode number, even in a removed subtree, without checking permissions or leases.
-    pub(crate) fn by_number(view: &impl View, inode: InodeId) -> Outcome<Option<Self>> {
+    pub(crate) fn by_number(view: &dyn View, inode: InodeId) -> Outcome<Option<Self>> {
         InodeLocation::find(view, inode)?.map(|(home, row)| Self::new(home, row)).transpose()
     }
 
-    fn find<V: View>(txn: &Transaction<'_, V>, place: &PathRef) -> Outcome<Self> {
+    fn find(txn: &Transaction<'_>, place: &PathRef) -> Outcome<Self> {
         let (home, row) = resolve::find_inode(&txn.rows, txn.caller, place)?;
         if !matches!(row.body, InodeBody::File(_)) {
             return Err(resolve::not_a_file(place, &row)?.into());
@@ -105,7 +105,7 @@ impl ContentEditor {
         })
     }
 
-    fn lease<V: View>(&self, txn: &Transaction<'_, V>) -> Outcome<Option<LeaseRow>> {
+    fn lease(&self, txn: &Transaction<'_>) -> Outcome<Option<LeaseRow>> {
         let is_writing = self.row.require_file()?.writing;
         Ok(if is_writing { txn.rows.lease(self.row.inode)? } else { None })
     }
@@ -205,12 +205,12 @@ impl ContentEditor {
         Ok(())
     }
 
-    pub(crate) fn splice<V: View>(&self, txn: &Transaction<'_, V>, terms: &ContentTerms) -> Outcome<Splice> {
+    pub(crate) fn splice(&self, txn: &Transaction<'_>, terms: &ContentTerms) -> Outcome<Splice> {
         self.splice_after(txn, Duration::from_nanos(terms.grace_nanos))
     }
 
     /// Starts a change of the extents. The replicas of blocks that it frees are deleted after `grace`.
-    pub(crate) fn splice_after<V: View>(&self, txn: &Transaction<'_, V>, grace: Duration) -> Outcome<Splice> {
+    pub(crate) fn splice_after(&self, txn: &Transaction<'_>, grace: Duration) -> Outcome<Splice> {
         let file = self.file()?;
         let extents = match &file.data {
             FileData::Blocks { extents, .. } => {
@@ -238,9 +238,9 @@ impl ContentEditor {
 
     /// Stores the file and updates the usage of its ancestors. The reply carries the `offset` of the change and the
     /// position `next` at which to resume.
-    pub(crate) fn save<V: View>(
+    pub(crate) fn save(
         mut self,
-        txn: &mut Transaction<'_, V>,
+        txn: &mut Transaction<'_>,
         terms: &ContentTerms,
         (offset, next): (u64, Option<u64>),
     ) -> Outcome<Reply> {
@@ -262,7 +262,7 @@ impl ContentEditor {
     }
 
     /// Stores the file after a change of its representation only. Times and usage are unchanged.
-    pub(crate) fn save_unchanged<V: View>(self, txn: &mut Transaction<'_, V>) {
+    pub(crate) fn save_unchanged(self, txn: &mut Transaction<'_>) {
         self.home.put(txn, &self.row);
     }
 

@@ -23,16 +23,16 @@ const RECALLS_AT_TIGHT_QUOTA: ClusterLevel = ClusterLevel::new(3);
 
 /// A view that records which directories and files one operation reads.
 #[derive(Debug)]
-pub struct DelegationGuard<'a, V> {
-    view: &'a V,
+pub struct DelegationGuard<'a> {
+    view: &'a dyn View,
     /// The directories that were read, or `None` if no delegation can conflict.
     read_directories: Option<RefCell<BTreeSet<InodeId>>>,
     /// The inodes whose rows were read. `None` while there are no journals.
     read_files: Option<RefCell<BTreeSet<InodeId>>>,
 }
 
-impl<'a, V: View> DelegationGuard<'a, V> {
-    pub fn new(view: &'a V) -> Result<Self, ViewError> {
+impl<'a> DelegationGuard<'a> {
+    pub fn new(view: &'a dyn View) -> Result<Self, ViewError> {
         let (delegations, journals) =
             view.system()?.map_or((None, None), |system| (system.delegations, system.journals));
         Ok(Self {
@@ -43,7 +43,7 @@ impl<'a, V: View> DelegationGuard<'a, V> {
     }
 
     /// Returns a guard that never reports a conflict.
-    pub(crate) const fn disabled(view: &'a V) -> Self {
+    pub(crate) const fn disabled(view: &'a dyn View) -> Self {
         Self { view, read_directories: None, read_files: None }
     }
 
@@ -84,7 +84,7 @@ impl<'a, V: View> DelegationGuard<'a, V> {
 
 /// Returns the delegations that conflict with reading `directories`, or with the writes (invariants 1 and 2).
 fn directory_conflicts(
-    view: &impl View,
+    view: &dyn View,
     mut directories: BTreeSet<InodeId>,
     writes: &[RowWrite],
 ) -> Result<BTreeSet<Delegation>, ViewError> {
@@ -102,7 +102,7 @@ fn directory_conflicts(
 }
 
 /// Returns the directory for whose whole tree a write matters (invariant 2).
-fn changed_tree(before: &impl View, RowWrite { key, value }: &RowWrite) -> Result<Option<InodeId>, ViewError> {
+fn changed_tree(before: &dyn View, RowWrite { key, value }: &RowWrite) -> Result<Option<InodeId>, ViewError> {
     match (key.first(), value) {
         (Some(b'n'), _) => {
             let Some(EntryRow::Inode(old_row @ InodeRow { body: InodeBody::Directory, .. })) = before.row(key)? else {
@@ -127,7 +127,7 @@ fn changed_tree(before: &impl View, RowWrite { key, value }: &RowWrite) -> Resul
     }
 }
 
-impl<V: View> View for DelegationGuard<'_, V> {
+impl View for DelegationGuard<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ViewError> {
         self.record_directory(key);
         let value = self.view.get(key)?;

@@ -20,12 +20,12 @@ const RESERVATION_SIZE: u64 = 2 * deferred::QUEUE_CHANGES as u64;
 const HEADROOM_QUEUES: u64 = 4;
 
 /// Returns the session to which a directory is delegated.
-pub fn holder_of(view: &impl View, directory: InodeId) -> Result<Option<SessionId>, ViewError> {
+pub fn holder_of(view: &dyn View, directory: InodeId) -> Result<Option<SessionId>, ViewError> {
     Ok(view.row::<DelegationRow>(&key::delegation(directory))?.map(|row| row.session))
 }
 
 /// Returns the delegations below a directory, at most `MAX_STEP` (10,000) of them.
-pub fn below(view: &impl View, ancestor: InodeId) -> Result<Vec<Delegation>, ViewError> {
+pub fn below(view: &dyn View, ancestor: InodeId) -> Result<Vec<Delegation>, ViewError> {
     let delegation = |(index_key, _): (Vec<u8>, _)| {
         let directory = key::inode_of_session(&index_key)?;
         Ok(Delegation { directory, session: view.require::<DelegationRow>(&key::delegation(directory))?.session })
@@ -34,7 +34,7 @@ pub fn below(view: &impl View, ancestor: InodeId) -> Result<Vec<Delegation>, Vie
 }
 
 /// Returns all delegations that were granted at or before a time.
-pub fn granted_until(view: &impl View, time: Timestamp) -> Result<Vec<Delegation>, ViewError> {
+pub fn granted_until(view: &dyn View, time: Timestamp) -> Result<Vec<Delegation>, ViewError> {
     let mut delegations = Vec::new();
     for (index_key, _) in view.page(&key::delegations_below(InodeId::ROOT), usize::MAX)? {
         let directory = key::inode_of_session(&index_key)?;
@@ -44,17 +44,12 @@ pub fn granted_until(view: &impl View, time: Timestamp) -> Result<Vec<Delegation
     Ok(delegations)
 }
 
-pub(crate) fn of_session(view: &impl View, session: SessionId) -> Result<HolderRow, ViewError> {
+pub(crate) fn of_session(view: &dyn View, session: SessionId) -> Result<HolderRow, ViewError> {
     Ok(view.row(&key::holder(session))?.unwrap_or_default())
 }
 
 /// Stores a new delegation. The caller stores `holder`.
-pub(crate) fn add<V: View>(
-    txn: &mut Transaction<'_, V>,
-    holder: &mut HolderRow,
-    directory: InodeId,
-    row: &DelegationRow,
-) {
+pub(crate) fn add(txn: &mut Transaction<'_>, holder: &mut HolderRow, directory: InodeId, row: &DelegationRow) {
     holder.directories.insert(directory);
     row.ancestors.iter().for_each(|ancestor| txn.mark(key::delegation_below(*ancestor, directory)));
     txn.put(key::delegation(directory), row);
@@ -62,11 +57,7 @@ pub(crate) fn add<V: View>(
 }
 
 /// Ends a delegation, if the holder has it. The caller stores `holder`.
-pub(crate) fn remove<V: View>(
-    txn: &mut Transaction<'_, V>,
-    holder: &mut HolderRow,
-    directory: InodeId,
-) -> Result<(), ViewError> {
+pub(crate) fn remove(txn: &mut Transaction<'_>, holder: &mut HolderRow, directory: InodeId) -> Result<(), ViewError> {
     if holder.directories.remove(&directory) {
         let row: DelegationRow = txn.rows.require(&key::delegation(directory))?;
         row.ancestors.iter().for_each(|ancestor| txn.remove(key::delegation_below(*ancestor, directory)));
@@ -77,7 +68,7 @@ pub(crate) fn remove<V: View>(
 }
 
 /// Ends all delegations of a session, and its reservation.
-pub(crate) fn revoke<V: View>(txn: &mut Transaction<'_, V>, session: SessionId) -> Result<(), ViewError> {
+pub(crate) fn revoke(txn: &mut Transaction<'_>, session: SessionId) -> Result<(), ViewError> {
     let Some(mut holder) = txn.rows.row::<HolderRow>(&key::holder(session))? else { return Ok(()) };
     while let Some(directory) = holder.directories.first().copied() {
         remove(txn, &mut holder, directory)?;
@@ -87,7 +78,7 @@ pub(crate) fn revoke<V: View>(txn: &mut Transaction<'_, V>, session: SessionId) 
 }
 
 /// Stores the row of a holder, with enough inode numbers for a full queue.
-pub(crate) fn save<V: View>(txn: &mut Transaction<'_, V>, session: SessionId, mut holder: HolderRow) -> Reservation {
+pub(crate) fn save(txn: &mut Transaction<'_>, session: SessionId, mut holder: HolderRow) -> Reservation {
     let reserved_count: u64 = holder.inodes.iter().map(|range| range.end.get() - range.start.get()).sum();
     let available_count = inode_numbers::available(&txn.system, RESERVATION_SIZE);
     if reserved_count < RESERVATION_SIZE && available_count > 0 && !holder.directories.is_empty() {
@@ -100,7 +91,7 @@ pub(crate) fn save<V: View>(txn: &mut Transaction<'_, V>, session: SessionId, mu
 }
 
 /// Returns whether a quota at or above a directory might refuse changes that clients have already acknowledged.
-pub(crate) fn is_quota_tight(view: &impl View, directory: InodeId) -> Result<bool, ViewError> {
+pub(crate) fn is_quota_tight(view: &dyn View, directory: InodeId) -> Result<bool, ViewError> {
     let mut current = directory;
     while let Some(row) = view.directory(current)? {
         if has_tight_quota(&row) {

@@ -15,7 +15,7 @@ use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::{file_keys, resolve};
 
 /// Returns the policy in effect in a directory (invariant 1).
-pub(crate) fn nearest(view: &impl View, directory: InodeId) -> Result<InheritedPolicy, ViewError> {
+pub(crate) fn nearest(view: &dyn View, directory: InodeId) -> Result<InheritedPolicy, ViewError> {
     let mut policy = InheritedPolicy::default();
     let mut current = directory;
     while let Some(row) = view.directory(current)? {
@@ -32,7 +32,7 @@ pub(crate) fn nearest(view: &impl View, directory: InodeId) -> Result<InheritedP
 }
 
 /// Returns the policy for new files in a directory, with the paths that it is inherited from.
-pub fn in_force(view: &impl View, caller: AccessContext<'_>, place: &PathRef) -> Result<EffectivePolicy, QueryError> {
+pub fn in_force(view: &dyn View, caller: AccessContext<'_>, place: &PathRef) -> Result<EffectivePolicy, QueryError> {
     let (_, row) = resolve::find(view, caller, place)?;
     if row.body != InodeBody::Directory {
         return Err(resolve::not_a_directory(place, resolve::count(place)?, &row).into());
@@ -53,7 +53,7 @@ pub fn in_force(view: &impl View, caller: AccessContext<'_>, place: &PathRef) ->
 /// If the caller cannot reach the path, returns the empty policy, and the command that creates the file reports the
 /// error. The only refusal is for a symbolic link in the path, so that the client can follow it.
 pub fn of_new_file(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     target: &IntendedPath,
 ) -> Result<DirectoryPolicy, QueryError> {
@@ -71,7 +71,7 @@ pub fn of_new_file(
 
 /// Returns the deepest existing directory on the path to `target`.
 pub(crate) fn deepest_existing_directory(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     target: &IntendedPath,
 ) -> Outcome<InodeId> {

@@ -3,13 +3,13 @@
 use encryption::KeyId;
 use types::InodeId;
 
-use crate::model::{DirectoryPolicy, DirectoryRow, DirectorySetting, View, ViewError, key};
+use crate::model::{DirectoryPolicy, DirectoryRow, DirectorySetting, ViewError, key};
 use crate::rules::feeds::{self, subscriptions};
 use crate::rules::transaction::Transaction;
 
 /// Changes one field of a directory's policy and stores the directory.
-pub(crate) fn set_policy<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn set_policy(
+    txn: &mut Transaction<'_>,
     inode: InodeId,
     directory: &mut DirectoryRow,
     setting: DirectorySetting,
@@ -24,12 +24,7 @@ pub(crate) fn set_policy<V: View>(
 }
 
 /// Sets or clears the encryption key of a directory and stores the directory.
-pub(crate) fn set_key<V: View>(
-    txn: &mut Transaction<'_, V>,
-    inode: InodeId,
-    directory: &mut DirectoryRow,
-    key: Option<KeyId>,
-) {
+pub(crate) fn set_key(txn: &mut Transaction<'_>, inode: InodeId, directory: &mut DirectoryRow, key: Option<KeyId>) {
     store_policy(txn, inode, directory, DirectoryPolicy { key, ..directory.policy.unwrap_or_default() });
     match key {
         Some(_) => txn.mark(key::encrypted_directory(inode)),
@@ -37,12 +32,7 @@ pub(crate) fn set_key<V: View>(
     }
 }
 
-fn store_policy<V: View>(
-    txn: &mut Transaction<'_, V>,
-    inode: InodeId,
-    directory: &mut DirectoryRow,
-    policy: DirectoryPolicy,
-) {
+fn store_policy(txn: &mut Transaction<'_>, inode: InodeId, directory: &mut DirectoryRow, policy: DirectoryPolicy) {
     let old_policy = directory.policy;
     directory.policy = (policy != DirectoryPolicy::default()).then_some(policy);
     directory.ctime = txn.now;
@@ -55,11 +45,7 @@ fn store_policy<V: View>(
 }
 
 /// Removes the rows and counts that belong to the settings of a directory which is being removed.
-pub(crate) fn forget<V: View>(
-    txn: &mut Transaction<'_, V>,
-    inode: InodeId,
-    directory: &DirectoryRow,
-) -> Result<(), ViewError> {
+pub(crate) fn forget(txn: &mut Transaction<'_>, inode: InodeId, directory: &DirectoryRow) -> Result<(), ViewError> {
     if directory.ttl_nanos.is_some() {
         txn.remove(key::ttl_directory(inode));
     }
@@ -79,19 +65,14 @@ pub(crate) fn forget<V: View>(
     Ok(())
 }
 
-fn decrement_policy_count<V: View>(txn: &mut Transaction<'_, V>) {
+fn decrement_policy_count(txn: &mut Transaction<'_>) {
     let remaining =
         txn.system.policies.and_then(|count| count.checked_sub(1)).expect("the policy count includes this directory");
     txn.system.policies = (remaining > 0).then_some(remaining);
 }
 
 /// Sets or clears the TTL of a directory and stores the directory.
-pub(crate) fn set_ttl<V: View>(
-    txn: &mut Transaction<'_, V>,
-    inode: InodeId,
-    directory: &mut DirectoryRow,
-    ttl_nanos: Option<u64>,
-) {
+pub(crate) fn set_ttl(txn: &mut Transaction<'_>, inode: InodeId, directory: &mut DirectoryRow, ttl_nanos: Option<u64>) {
     directory.ttl_nanos = ttl_nanos;
     directory.ctime = txn.now;
     txn.put_directory(inode, directory);

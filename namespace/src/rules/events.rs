@@ -18,7 +18,7 @@ use crate::rules::transaction::Transaction;
 use crate::rules::{bucket, feeds};
 
 /// Records the events of all writes of a transaction.
-pub(crate) fn record<V: View>(txn: &mut Transaction<'_, V>, cause: EventCause) -> Result<(), ViewError> {
+pub(crate) fn record(txn: &mut Transaction<'_>, cause: EventCause) -> Result<(), ViewError> {
     if txn.system.feeds.is_none() {
         return Ok(());
     }
@@ -36,7 +36,7 @@ pub(crate) fn record<V: View>(txn: &mut Transaction<'_, V>, cause: EventCause) -
             continue;
         }
         let view: &dyn View = if to.is_some() { &txn.rows } else { txn.rows.base() };
-        let mut subject = subject(&view, &row)?;
+        let mut subject = subject(view, &row)?;
         // If the command has created or emptied a directory, its entries have events of their own.
         subject.is_tree = subject.is_tree
             && txn.rows.base().directory(row.inode)?.is_some()
@@ -54,7 +54,7 @@ pub(crate) fn record<V: View>(txn: &mut Transaction<'_, V>, cause: EventCause) -
 
 /// Adds one copy of an event to `events` for each feed that contains its source or its target.
 fn distribute(
-    view: &impl View,
+    view: &dyn View,
     event: EventRow,
     (sources, targets): (Vec<FeedLocation>, Vec<FeedLocation>),
     events: &mut Vec<(InodeId, EventRow)>,
@@ -93,7 +93,7 @@ fn distribute(
 }
 
 /// Returns the attributes of an inode that events carry.
-pub(crate) fn subject(view: &impl View, row: &InodeRow) -> Result<EventSubject, ViewError> {
+pub(crate) fn subject(view: &dyn View, row: &InodeRow) -> Result<EventSubject, ViewError> {
     let directory = if row.is_directory() { view.directory(row.inode)? } else { None };
     let attributes = row.attributes(directory.as_ref());
     Ok(EventSubject {

@@ -38,12 +38,7 @@ impl Splice {
     }
 
     /// Turns `from..to` into a hole. Returns the offset that was reached, which is less than `to` if the limit was hit.
-    pub(crate) fn clear<V: View>(
-        &mut self,
-        txn: &mut Transaction<'_, V>,
-        from: u64,
-        to: u64,
-    ) -> Result<u64, ViewError> {
+    pub(crate) fn clear(&mut self, txn: &mut Transaction<'_>, from: u64, to: u64) -> Result<u64, ViewError> {
         if from >= to {
             return Ok(to);
         }
@@ -71,14 +66,14 @@ impl Splice {
     }
 
     /// Inserts an extent into a hole.
-    pub(crate) fn insert<V: View>(&mut self, txn: &mut Transaction<'_, V>, offset: u64, extent: ExtentRow) {
+    pub(crate) fn insert(&mut self, txn: &mut Transaction<'_>, offset: u64, extent: ExtentRow) {
         txn.put(key::extent(self.inode, offset), &extent);
         self.extents += 1;
         self.data_bytes += extent.length.get();
     }
 
     /// Splits the extent that spans `position`, if there is one.
-    fn split_at<V: View>(&mut self, txn: &mut Transaction<'_, V>, position: u64) -> Result<(), ViewError> {
+    fn split_at(&mut self, txn: &mut Transaction<'_>, position: u64) -> Result<(), ViewError> {
         let Some((offset, extent)) = before(&txn.rows, self.inode, position)? else { return Ok(()) };
         if offset + extent.length.get() <= position {
             return Ok(());
@@ -101,7 +96,7 @@ fn slice(extent: &ExtentRow, from: u64, to: u64) -> ExtentRow {
 }
 
 /// Returns the last extent that starts before `offset`, with its offset.
-pub(crate) fn before(view: &impl View, inode: InodeId, offset: u64) -> Result<Option<(u64, ExtentRow)>, ViewError> {
+pub(crate) fn before(view: &dyn View, inode: InodeId, offset: u64) -> Result<Option<(u64, ExtentRow)>, ViewError> {
     let last = view.last(&key::extent(inode, 0), &key::extent(inode, offset))?;
     last.map(|(key, value)| Ok((key::offset_of(&key)?, codec::decode(&key, &value)?))).transpose()
 }
@@ -109,7 +104,7 @@ pub(crate) fn before(view: &impl View, inode: InodeId, offset: u64) -> Result<Op
 /// Returns at most `limit` extents that overlap `from..to`, clipped to that range. The range must not include an open
 /// block.
 pub(crate) fn within(
-    view: &impl View,
+    view: &dyn View,
     inode: InodeId,
     (from, to): (u64, u64),
     limit: usize,
@@ -134,8 +129,8 @@ pub(crate) fn within(
 }
 
 /// Adds the bytes of a new extent to a block, and raises its requirements to at least `requirements`.
-pub(crate) fn add_reference<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn add_reference(
+    txn: &mut Transaction<'_>,
     block: BlockId,
     bytes: ByteSize,
     requirements: BlockRequirements,
@@ -149,8 +144,8 @@ pub(crate) fn add_reference<V: View>(
 
 /// Raises the requirements of a block to at least `requirements`, and requests repair if it lacks replicas. The caller stores
 /// the row.
-pub(crate) fn raise_requirements<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn raise_requirements(
+    txn: &mut Transaction<'_>,
     block: BlockId,
     row: &mut BlockRow,
     requirements: BlockRequirements,
@@ -162,8 +157,8 @@ pub(crate) fn raise_requirements<V: View>(
 }
 
 /// Subtracts the bytes of removed extents from their block, and drops it if no others remain (invariant 2).
-pub(crate) fn release<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn release(
+    txn: &mut Transaction<'_>,
     block: BlockId,
     bytes: ByteSize,
     due: Timestamp,
@@ -188,7 +183,7 @@ pub(crate) fn release<V: View>(
 
 /// Removes a block and schedules the deletion of its replicas at `due`. A member of a stripe is only marked as dead,
 /// because the other members need it.
-pub(crate) fn drop_block<V: View>(txn: &mut Transaction<'_, V>, block: BlockId, row: &BlockRow, due: Timestamp) {
+pub(crate) fn drop_block(txn: &mut Transaction<'_>, block: BlockId, row: &BlockRow, due: Timestamp) {
     if row.stripe.is_some() {
         let dead_row = BlockRow { live: ByteSize::ZERO, dead_at: Some(txn.now), delete_at: Some(due), ..row.clone() };
         txn.put_block(block, &dead_row);

@@ -32,7 +32,7 @@ pub(crate) struct CoveringFeed {
 }
 
 /// Returns the enabled feeds that record the changes in a directory, the nearest first.
-pub(crate) fn covering(view: &impl View, directory: InodeId) -> Result<Vec<CoveringFeed>, ViewError> {
+pub(crate) fn covering(view: &dyn View, directory: InodeId) -> Result<Vec<CoveringFeed>, ViewError> {
     let mut feeds = Vec::new();
     if view.system()?.is_none_or(|system| system.feeds.is_none()) {
         return Ok(feeds);
@@ -53,12 +53,12 @@ pub(crate) fn covering(view: &impl View, directory: InodeId) -> Result<Vec<Cover
 }
 
 /// Returns the feed of a directory, unless it is private.
-fn enabled(view: &impl View, directory: InodeId) -> Result<Option<FeedRow>, ViewError> {
+fn enabled(view: &dyn View, directory: InodeId) -> Result<Option<FeedRow>, ViewError> {
     Ok(view.row::<FeedRow>(&key::feed(directory))?.filter(|feed| feed.is_private.is_none()))
 }
 
 /// Returns the feed of a directory. If there is none, it starts a private one.
-pub(crate) fn find_or_start<V: View>(txn: &mut Transaction<'_, V>, directory: InodeId) -> Outcome<FeedRow> {
+pub(crate) fn find_or_start(txn: &mut Transaction<'_>, directory: InodeId) -> Outcome<FeedRow> {
     if let Some(feed) = txn.rows.row(&key::feed(directory))? {
         return Ok(feed);
     }
@@ -86,11 +86,7 @@ pub(crate) fn find_or_start<V: View>(txn: &mut Transaction<'_, V>, directory: In
 }
 
 /// Returns the enabled feed of a directory, if it has one. Fails unless the caller may enable, change and disable it.
-pub(crate) fn changeable<V: View>(
-    txn: &Transaction<'_, V>,
-    directory: &InodeRow,
-    place: &PathRef,
-) -> Outcome<Option<FeedRow>> {
+pub(crate) fn changeable(txn: &Transaction<'_>, directory: &InodeRow, place: &PathRef) -> Outcome<Option<FeedRow>> {
     txn.caller.check_owner(directory, || path::show(place))?;
     let feed = enabled(&txn.rows, directory.inode)?;
     if feed.as_ref().is_some_and(|feed| feed.creator.is_none()) {
@@ -100,13 +96,13 @@ pub(crate) fn changeable<V: View>(
 }
 
 /// Returns all feeds with their directories, in the order of the inodes.
-pub(crate) fn all(view: &impl View) -> Result<Vec<(InodeId, FeedRow)>, ViewError> {
+pub(crate) fn all(view: &dyn View) -> Result<Vec<(InodeId, FeedRow)>, ViewError> {
     let rows = view.page(&key::feeds(), usize::MAX)?;
     rows.iter().map(|(key, value)| Ok((key::feed_directory_of(key)?, codec::decode(key, value)?))).collect()
 }
 
 /// Returns the next few events of a feed from the number `from` on. The result is empty only at the end of the feed.
-fn scan(view: &impl View, feed: &FeedRow, from: u64) -> Result<Vec<Row>, ViewError> {
+fn scan(view: &dyn View, feed: &FeedRow, from: u64) -> Result<Vec<Row>, ViewError> {
     let count = SCAN_PAGE.min(feed.next - from);
     let range = key::events(feed.id, from..from + count);
     let rows = view.page(&range, count as usize)?;
@@ -118,7 +114,7 @@ fn scan(view: &impl View, feed: &FeedRow, from: u64) -> Result<Vec<Row>, ViewErr
 
 /// Visits as many events of a range as one query may examine, and returns the number of the next one.
 pub(crate) fn examine(
-    view: &impl View,
+    view: &dyn View,
     feed: &FeedRow,
     range: Range<u64>,
     mut visit: impl FnMut(u64, EventRow) -> ControlFlow<()>,
@@ -139,16 +135,12 @@ pub(crate) fn examine(
     Ok(next)
 }
 
-pub(crate) fn oldest_event(view: &impl View, feed: &FeedRow) -> Result<Option<EventRow>, ViewError> {
+pub(crate) fn oldest_event(view: &dyn View, feed: &FeedRow) -> Result<Option<EventRow>, ViewError> {
     (feed.first < feed.next).then(|| view.require(&key::event(feed.id, feed.first))).transpose()
 }
 
 /// Adds an event to the feed of a directory, unless the same command has removed that directory.
-pub(crate) fn append<V: View>(
-    txn: &mut Transaction<'_, V>,
-    directory: InodeId,
-    event: &EventRow,
-) -> Result<(), ViewError> {
+pub(crate) fn append(txn: &mut Transaction<'_>, directory: InodeId, event: &EventRow) -> Result<(), ViewError> {
     let feed_key = key::feed(directory);
     let Some(mut feed) = txn.rows.row::<FeedRow>(&feed_key)? else { return Ok(()) };
     let event_key = key::event(feed.id, feed.next);
@@ -161,14 +153,14 @@ pub(crate) fn append<V: View>(
 }
 
 /// Ends the feed of a directory for all readers except its subscriptions.
-pub(crate) fn disable<V: View>(txn: &mut Transaction<'_, V>, directory: InodeId) -> Result<(), ViewError> {
+pub(crate) fn disable(txn: &mut Transaction<'_>, directory: InodeId) -> Result<(), ViewError> {
     let feed: FeedRow = txn.rows.require(&key::feed(directory))?;
     txn.put(key::feed(directory), &FeedRow { creator: None, is_private: Some(true), ..feed });
     end_if_unused(txn, directory)
 }
 
 /// Ends a private feed that has no subscriptions, and leaves its events to [`retention`].
-fn end_if_unused<V: View>(txn: &mut Transaction<'_, V>, directory: InodeId) -> Result<(), ViewError> {
+fn end_if_unused(txn: &mut Transaction<'_>, directory: InodeId) -> Result<(), ViewError> {
     let feed: FeedRow = txn.rows.require(&key::feed(directory))?;
     if feed.is_private.is_none() || subscriptions::all(&txn.rows)?.iter().any(|row| row.directory == directory) {
         return Ok(());

@@ -18,7 +18,7 @@ use crate::rules::directory_settings;
 use crate::rules::transaction::Transaction;
 
 /// Returns the key for new files in a directory, and the directory that sets it.
-pub(crate) fn nearest(view: &impl View, directory: InodeId) -> Result<Option<(KeyId, InodeId)>, ViewError> {
+pub(crate) fn nearest(view: &dyn View, directory: InodeId) -> Result<Option<(KeyId, InodeId)>, ViewError> {
     let mut current = directory;
     while let Some(row) = view.directory(current)? {
         if let Some(key) = row.policy.and_then(|policy| policy.key) {
@@ -30,7 +30,7 @@ pub(crate) fn nearest(view: &impl View, directory: InodeId) -> Result<Option<(Ke
 }
 
 /// Returns the key for new files in a directory. It reads nothing in a cluster without keys.
-pub(crate) fn of_directory<V: View>(txn: &Transaction<'_, V>, directory: InodeId) -> Result<Option<KeyId>, ViewError> {
+pub(crate) fn of_directory(txn: &Transaction<'_>, directory: InodeId) -> Result<Option<KeyId>, ViewError> {
     if txn.system.encryption_keys.is_none() {
         return Ok(None);
     }
@@ -38,11 +38,7 @@ pub(crate) fn of_directory<V: View>(txn: &Transaction<'_, V>, directory: InodeId
 }
 
 /// Checks invariant 1 for a file that has just received its first name.
-pub(crate) fn check_new_file<V: View>(
-    txn: &Transaction<'_, V>,
-    row: &InodeRow,
-    place: impl FnOnce() -> String,
-) -> Outcome<()> {
+pub(crate) fn check_new_file(txn: &Transaction<'_>, row: &InodeRow, place: impl FnOnce() -> String) -> Outcome<()> {
     if txn.system.encryption_keys.is_none() || row.encryption_key().is_some() {
         return Ok(());
     }
@@ -54,7 +50,7 @@ pub(crate) fn check_new_file<V: View>(
 
 /// Fails unless content with the key `found` may become part of `place`, whose key is `wanted` (invariant 2).
 pub(crate) fn check_same(
-    view: &impl View,
+    view: &dyn View,
     wanted: Option<KeyId>,
     found: Option<KeyId>,
     place: impl FnOnce() -> String,
@@ -67,8 +63,8 @@ pub(crate) fn check_same(
 }
 
 /// Applies invariants 3 and 4 to an inode in the directory `from`, before it gets the name `place` in `to`.
-pub(crate) fn prepare_move<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn prepare_move(
+    txn: &mut Transaction<'_>,
     row: &InodeRow,
     (from, to): (InodeId, InodeId),
     place: &PathRef,

@@ -19,7 +19,7 @@ fn is_valid_name(name: &str) -> bool {
 }
 
 /// Returns the group with a name, which may be a private one.
-pub(crate) fn with_name(view: &impl View, name: &str) -> Result<Option<GroupRow>, ViewError> {
+pub(crate) fn with_name(view: &dyn View, name: &str) -> Result<Option<GroupRow>, ViewError> {
     match view.row(&key::group(name))? {
         Some(row) => Ok(Some(row)),
         None => Ok(view.row(&key::user(name))?.and_then(private_group)),
@@ -27,7 +27,7 @@ pub(crate) fn with_name(view: &impl View, name: &str) -> Result<Option<GroupRow>
 }
 
 /// Returns the group with a gid, which may be a private one.
-pub(crate) fn with_gid(view: &impl View, gid: u32) -> Result<Option<(String, GroupRow)>, ViewError> {
+pub(crate) fn with_gid(view: &dyn View, gid: u32) -> Result<Option<(String, GroupRow)>, ViewError> {
     if let Some(name) = view.row::<String>(&key::gid(gid))? {
         let row = view.require(&key::group(&name))?;
         return Ok(Some((name, row)));
@@ -41,7 +41,7 @@ fn private_group(user: UserRow) -> Option<GroupRow> {
 }
 
 /// Adds a group unless it exists with the same gid. A refusal writes nothing.
-pub(crate) fn add<V: View>(txn: &mut Transaction<'_, V>, name: &str, row: &GroupRow) -> Outcome<()> {
+pub(crate) fn add(txn: &mut Transaction<'_>, name: &str, row: &GroupRow) -> Outcome<()> {
     let invalid = |reason| Err(Error::BadGroup { name: name.chars().take(MAX_NAME).collect(), reason }.into());
     let gid = row.gid;
     if !is_valid_name(name) {
@@ -64,15 +64,15 @@ pub(crate) fn add<V: View>(txn: &mut Transaction<'_, V>, name: &str, row: &Group
     Ok(account_ids::update_counters(txn, |counters| counters.groups += 1)?)
 }
 
-pub(crate) fn remove<V: View>(txn: &mut Transaction<'_, V>, name: &str, row: &GroupRow) -> Result<(), ViewError> {
+pub(crate) fn remove(txn: &mut Transaction<'_>, name: &str, row: &GroupRow) -> Result<(), ViewError> {
     txn.remove(key::group(name));
     txn.remove(key::gid(row.gid));
     account_ids::update_counters(txn, |counters| counters.groups -= 1)
 }
 
 /// Returns the sorted gids for the groups of a token, and creates the groups that are new. Invalid names are ignored.
-pub(crate) fn resolve_claim<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn resolve_claim(
+    txn: &mut Transaction<'_>,
     claim: &ClaimedGroups,
     source: &AccountSource,
     first_id: u32,

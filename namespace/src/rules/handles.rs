@@ -9,17 +9,12 @@
 use types::{InodeId, SessionId};
 
 use crate::model::limits::{MAX_HANDLES_OF_INODE, MAX_HANDLES_OF_SESSION};
-use crate::model::{ClosedHandles, Error, HandlesRow, InodeRow, Outcome, Rows, SessionRow, View, ViewError, key, rows};
+use crate::model::{ClosedHandles, Error, HandlesRow, InodeRow, Outcome, Rows, SessionRow, ViewError, key, rows};
 use crate::rules::transaction::Transaction;
 use crate::rules::{garbage, writer, xattr};
 
 /// Adds a handle of a session on a file. Fails if a limit on handles is reached.
-pub(crate) fn open<V: View>(
-    txn: &mut Transaction<'_, V>,
-    session: SessionId,
-    inode: InodeId,
-    is_writer: bool,
-) -> Outcome<()> {
+pub(crate) fn open(txn: &mut Transaction<'_>, session: SessionId, inode: InodeId, is_writer: bool) -> Outcome<()> {
     let key = key::handle(inode, session);
     let HandlesRow { count, writers } = match txn.rows.row(&key)? {
         Some(row) => row,
@@ -43,8 +38,8 @@ pub(crate) fn open<V: View>(
 }
 
 /// Closes handles of a session on a file. Fails if the session has fewer handles.
-pub(crate) fn close<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn close(
+    txn: &mut Transaction<'_>,
     session: SessionId,
     ClosedHandles { inode, count, writers }: ClosedHandles,
 ) -> Outcome<()> {
@@ -68,8 +63,8 @@ pub(crate) fn close<V: View>(
 }
 
 /// Closes at most `budget` files of an ended session, and reduces `budget`. Returns `true` if none remain.
-pub(crate) fn close_session<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn close_session(
+    txn: &mut Transaction<'_>,
     session: SessionId,
     budget: &mut usize,
 ) -> Result<bool, ViewError> {
@@ -83,7 +78,7 @@ pub(crate) fn close_session<V: View>(
 }
 
 /// Removes all handles of a session on a file, and frees the file if it is unnamed and unused (invariant 2).
-fn remove_handles<V: View>(txn: &mut Transaction<'_, V>, session: SessionId, inode: InodeId) -> Result<(), ViewError> {
+fn remove_handles(txn: &mut Transaction<'_>, session: SessionId, inode: InodeId) -> Result<(), ViewError> {
     txn.remove(key::handle(inode, session));
     txn.remove(key::opened_inode(session, inode));
     if rows::is_open(&txn.rows, inode)? {
@@ -105,7 +100,7 @@ fn remove_handles<V: View>(txn: &mut Transaction<'_, V>, session: SessionId, ino
 ///
 /// A writer loses its lease regardless, and an open block goes to recovery. The rows of the name must still exist; the
 /// caller removes them.
-pub(crate) fn keep_if_open<V: View>(txn: &mut Transaction<'_, V>, row: &InodeRow) -> Result<bool, ViewError> {
+pub(crate) fn keep_if_open(txn: &mut Transaction<'_>, row: &InodeRow) -> Result<bool, ViewError> {
     let inode = row.inode;
     let lease = if row.require_file()?.writing { txn.rows.lease(inode)? } else { None };
     // A snapshot may show bytes of the open block, which therefore has to be recovered and not dropped.
@@ -127,7 +122,7 @@ pub(crate) fn keep_if_open<V: View>(txn: &mut Transaction<'_, V>, row: &InodeRow
 
 /// Handles the removal of a file's last name: ends its lease, and turns its blocks into garbage unless it is open. The
 /// entry must still exist; the caller removes it and updates the usage.
-pub(crate) fn drop_file<V: View>(txn: &mut Transaction<'_, V>, row: &InodeRow) -> Result<(), ViewError> {
+pub(crate) fn drop_file(txn: &mut Transaction<'_>, row: &InodeRow) -> Result<(), ViewError> {
     let inode = row.inode;
     let is_kept = keep_if_open(txn, row)?;
     txn.remove(key::link(inode));

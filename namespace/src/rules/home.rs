@@ -27,7 +27,7 @@ impl InodeLocation {
     }
 
     /// Looks up an inode by number, even in a removed subtree.
-    pub(crate) fn find(view: &impl View, inode: InodeId) -> Result<Option<(Self, InodeRow)>, ViewError> {
+    pub(crate) fn find(view: &dyn View, inode: InodeId) -> Result<Option<(Self, InodeRow)>, ViewError> {
         let slot = match view.link(inode)? {
             Some(link) => Some(EntryRef { directory: link.parent, name: link.name }),
             None => view.directory(inode)?.map(|row| EntryRef { directory: row.parent, name: row.name }),
@@ -40,12 +40,12 @@ impl InodeLocation {
     }
 
     /// Looks up an inode that another row refers to. A missing inode is reported as damage.
-    pub(crate) fn require(view: &impl View, inode: InodeId) -> Result<(Self, InodeRow), ViewError> {
+    pub(crate) fn require(view: &dyn View, inode: InodeId) -> Result<(Self, InodeRow), ViewError> {
         let missing = || ViewError::Row { key: inode.to_string(), reason: "the inode has no row".to_owned() };
         Self::find(view, inode)?.ok_or_else(missing)
     }
 
-    pub(crate) fn put<V: View>(&self, txn: &mut Transaction<'_, V>, row: &InodeRow) {
+    pub(crate) fn put(&self, txn: &mut Transaction<'_>, row: &InodeRow) {
         match self {
             Self::Entry(slot) => txn.put_entry(slot.directory, &slot.name, row),
             Self::Shared => txn.put_shared(row),
@@ -53,7 +53,7 @@ impl InodeLocation {
     }
 
     /// Returns the counting directory of the file (invariant 3), or `None` if it has no name.
-    pub(crate) fn counted_in(&self, view: &impl View, inode: InodeId) -> Result<Option<InodeId>, ViewError> {
+    pub(crate) fn counted_in(&self, view: &dyn View, inode: InodeId) -> Result<Option<InodeId>, ViewError> {
         match self {
             Self::Entry(slot) => Ok(Some(slot.directory)),
             Self::Shared => Ok(view.link(inode)?.map(|link| link.parent)),

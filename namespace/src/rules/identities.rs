@@ -22,11 +22,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), Error> {
 }
 
 /// Assigns a public key to its holder. Fails if the key was ever assigned before, or has a login.
-pub(crate) fn register_key<V: View>(
-    txn: &mut Transaction<'_, V>,
-    public_key: &PublicKey,
-    holder: &KeyHolder,
-) -> Outcome<()> {
+pub(crate) fn register_key(txn: &mut Transaction<'_>, public_key: &PublicKey, holder: &KeyHolder) -> Outcome<()> {
     let key = key::identity(public_key);
     if txn.rows.get(&key)?.is_some() || txn.rows.get(&key::login(public_key))?.is_some() {
         return Err(Error::KeyPairKnown.into());
@@ -37,7 +33,7 @@ pub(crate) fn register_key<V: View>(
 
 /// Returns the node that has this key, or `None` if the key is unknown or revoked.
 pub(crate) fn node_with_key(
-    view: &impl View,
+    view: &dyn View,
     public_key: &PublicKey,
 ) -> Result<Option<(String, NodeKeyRow)>, ViewError> {
     let Some(KeyHolder::Node { name }) = view.row(&key::identity(public_key))? else { return Ok(None) };
@@ -47,7 +43,7 @@ pub(crate) fn node_with_key(
 
 /// Returns the access key that has this key pair, or `None` if it is unknown or removed.
 pub(crate) fn access_key_with(
-    view: &impl View,
+    view: &dyn View,
     public_key: &PublicKey,
 ) -> Result<Option<(String, AccessKeyRow)>, ViewError> {
     let Some(KeyHolder::AccessKey { id }) = view.row(&key::identity(public_key))? else { return Ok(None) };
@@ -57,13 +53,13 @@ pub(crate) fn access_key_with(
 }
 
 /// Returns all nodes that have a key, sorted by name.
-pub(crate) fn nodes(view: &impl View) -> Result<Vec<(String, NodeKeyRow)>, ViewError> {
+pub(crate) fn nodes(view: &dyn View) -> Result<Vec<(String, NodeKeyRow)>, ViewError> {
     let rows = view.page(&key::node_keys(), MAX_NODE_KEYS)?;
     rows.into_iter().map(|(key, value)| Ok((key::text_of(&key)?, codec::decode(&key, &value)?))).collect()
 }
 
 /// Fails if `range` already holds the maximum number of node keys or invitations.
-pub(crate) fn check_limit(view: &impl View, range: &key::KeyRange) -> Outcome<()> {
+pub(crate) fn check_limit(view: &dyn View, range: &key::KeyRange) -> Outcome<()> {
     if view.page(range, MAX_NODE_KEYS)?.len() < MAX_NODE_KEYS {
         return Ok(());
     }
@@ -71,7 +67,7 @@ pub(crate) fn check_limit(view: &impl View, range: &key::KeyRange) -> Outcome<()
 }
 
 /// Removes expired invitations.
-pub(crate) fn drop_expired<V: View>(txn: &mut Transaction<'_, V>) -> Result<(), ViewError> {
+pub(crate) fn drop_expired(txn: &mut Transaction<'_>) -> Result<(), ViewError> {
     for (key, value) in txn.rows.page(&key::invitations(), MAX_NODE_KEYS)? {
         let row: InvitationRow = codec::decode(&key, &value)?;
         if is_expired(&row, txn.now) {

@@ -1,12 +1,12 @@
 //! Recording of incidents.
 
 use crate::model::incident::{Incident, IncidentKind, IncidentsRow};
-use crate::model::{View, ViewError, key};
+use crate::model::{ViewError, key};
 use crate::rules::transaction::Transaction;
 
 /// Records `count` events that happen now. Does nothing below the level of incidents.
-pub(crate) fn record<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn record(
+    txn: &mut Transaction<'_>,
     kind: IncidentKind,
     (subject, detail): (String, String),
     count: u64,

@@ -16,7 +16,7 @@ use crate::model::{Error, JobEntry, JobPlan, JobRow, JobState, Outcome, Rows, Vi
 use crate::rules::transaction::Transaction;
 
 /// Returns all stored jobs, oldest first. There are at most `MAX_JOBS + MAX_JOBS_KEPT`, plus one for each datanode.
-pub fn all(view: &impl View) -> Result<Vec<JobEntry>, ViewError> {
+pub fn all(view: &dyn View) -> Result<Vec<JobEntry>, ViewError> {
     /// The number of rows in one read.
     const PAGE: usize = 256;
     let mut range = key::jobs();
@@ -34,18 +34,18 @@ pub fn all(view: &impl View) -> Result<Vec<JobEntry>, ViewError> {
 }
 
 /// Returns the jobs that are running or paused, oldest first.
-pub fn active(view: &impl View) -> Result<Vec<JobEntry>, ViewError> {
+pub fn active(view: &dyn View) -> Result<Vec<JobEntry>, ViewError> {
     let mut jobs = all(view)?;
     jobs.retain(|(_, row)| !row.state.has_ended());
     Ok(jobs)
 }
 
-pub fn get(view: &impl View, job: JobId) -> Result<Option<JobRow>, ViewError> {
+pub fn get(view: &dyn View, job: JobId) -> Result<Option<JobRow>, ViewError> {
     view.row(&key::job(job))
 }
 
 /// Returns an active job. Fails if it is unknown or has ended.
-pub(crate) fn require<V: View>(txn: &Transaction<'_, V>, job: JobId) -> Outcome<JobRow> {
+pub(crate) fn require(txn: &Transaction<'_>, job: JobId) -> Outcome<JobRow> {
     let row = get(&txn.rows, job)?.ok_or(Error::UnknownJob { job })?;
     // An ended job never changes (invariant 1).
     if row.state.has_ended() { Err(Error::JobEnded { job }.into()) } else { Ok(row) }
@@ -60,7 +60,7 @@ pub(crate) struct NewJob<'a> {
 }
 
 /// Starts a job and returns its id. The caller must have ended or ruled out conflicting jobs.
-pub(crate) fn add<V: View>(txn: &mut Transaction<'_, V>, new_job: &NewJob<'_>) -> Outcome<JobId> {
+pub(crate) fn add(txn: &mut Transaction<'_>, new_job: &NewJob<'_>) -> Outcome<JobId> {
     let jobs = all(&txn.rows)?;
     // The id is taken before old jobs are removed, so it is never reused (invariant 3).
     let job = jobs.last().map_or(JobId::new(1), |(last, _)| last.next());
@@ -85,20 +85,20 @@ pub(crate) fn add<V: View>(txn: &mut Transaction<'_, V>, new_job: &NewJob<'_>) -
 }
 
 /// Ends a job.
-pub(crate) fn end<V: View>(txn: &mut Transaction<'_, V>, job: JobId, row: &JobRow, state: JobState, result: &str) {
+pub(crate) fn end(txn: &mut Transaction<'_>, job: JobId, row: &JobRow, state: JobState, result: &str) {
     let row = JobRow { state, changed: txn.now, result: Some(truncate_text(result)), ..row.clone() };
     txn.put(key::job(job), &row);
 }
 
 /// Returns the active jobs that conflict with `plan`.
-pub(crate) fn conflicting<V: View>(txn: &Transaction<'_, V>, plan: &JobPlan) -> Result<Vec<JobEntry>, ViewError> {
+pub(crate) fn conflicting(txn: &Transaction<'_>, plan: &JobPlan) -> Result<Vec<JobEntry>, ViewError> {
     let mut jobs = active(&txn.rows)?;
     jobs.retain(|(_, row)| row.plan.conflicts_with(plan));
     Ok(jobs)
 }
 
 /// Fails if the maximum number of jobs is active.
-pub(crate) fn check_limit<V: View>(txn: &Transaction<'_, V>) -> Outcome<()> {
+pub(crate) fn check_limit(txn: &Transaction<'_>) -> Outcome<()> {
     if active(&txn.rows)?.len() < MAX_JOBS {
         return Ok(());
     }

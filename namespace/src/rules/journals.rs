@@ -21,24 +21,24 @@ use crate::rules::{extents, resolve};
 const MAX_LOOKUPS: usize = 4;
 
 /// Returns the journal of a file.
-pub fn journal_of(view: &impl View, inode: InodeId) -> Result<Option<JournalRow>, ViewError> {
+pub fn journal_of(view: &dyn View, inode: InodeId) -> Result<Option<JournalRow>, ViewError> {
     view.row(&key::journal(inode))
 }
 
 /// Returns all journals, as delegations of their files.
-pub fn all(view: &impl View) -> Result<Vec<Delegation>, ViewError> {
+pub fn all(view: &dyn View) -> Result<Vec<Delegation>, ViewError> {
     in_range(view, &key::all_journals(), usize::MAX)
 }
 
 /// Returns the numbers of journals that clients hold, and that wait for recovery.
-pub fn count(view: &impl View) -> Result<(usize, usize), ViewError> {
+pub fn count(view: &dyn View) -> Result<(usize, usize), ViewError> {
     let journals = all(view)?;
     let recovering = journals.iter().filter(|journal| journal.session == LeaseRow::RECOVERY).count();
     Ok((journals.len() - recovering, recovering))
 }
 
 /// Returns the journals of some files.
-pub(crate) fn of_files(view: &impl View, files: &BTreeSet<InodeId>) -> Result<Vec<Delegation>, ViewError> {
+pub(crate) fn of_files(view: &dyn View, files: &BTreeSet<InodeId>) -> Result<Vec<Delegation>, ViewError> {
     let (Some(first), Some(last)) = (files.first(), files.last()) else { return Ok(Vec::new()) };
     // One scan serves a listing, unless the journals of other files outnumber its own files.
     if files.len() > MAX_LOOKUPS {
@@ -53,7 +53,7 @@ pub(crate) fn of_files(view: &impl View, files: &BTreeSet<InodeId>) -> Result<Ve
 }
 
 /// Returns the journals of the files that have a name below a directory.
-pub(crate) fn in_subtree(view: &impl View, ancestor: InodeId) -> Result<Vec<Delegation>, ViewError> {
+pub(crate) fn in_subtree(view: &dyn View, ancestor: InodeId) -> Result<Vec<Delegation>, ViewError> {
     let mut found = Vec::new();
     for journal in all(view)? {
         let only = view.link(journal.directory)?.map(|link| link.parent);
@@ -65,7 +65,7 @@ pub(crate) fn in_subtree(view: &impl View, ancestor: InodeId) -> Result<Vec<Dele
     Ok(found)
 }
 
-fn in_range(view: &impl View, range: &key::KeyRange, limit: usize) -> Result<Vec<Delegation>, ViewError> {
+fn in_range(view: &dyn View, range: &key::KeyRange, limit: usize) -> Result<Vec<Delegation>, ViewError> {
     let page = view.page(range, limit)?;
     page.iter().map(|(key, value)| codec::decode(key, value).map(|journal| as_delegation(&journal))).collect()
 }
@@ -75,38 +75,38 @@ fn as_delegation(journal: &JournalRow) -> Delegation {
 }
 
 /// Returns at most `limit` journals of a session.
-pub(crate) fn of_session(view: &impl View, session: SessionId, limit: usize) -> Result<Vec<JournalRow>, ViewError> {
+pub(crate) fn of_session(view: &dyn View, session: SessionId, limit: usize) -> Result<Vec<JournalRow>, ViewError> {
     let marks = view.page(&key::journals_of_session(session), limit)?;
     marks.iter().map(|(mark, _)| view.require(&key::journal(key::inode_of_session(mark)?))).collect()
 }
 
 /// Returns the journal in `block`, if `session` holds it.
-pub(crate) fn held_by(view: &impl View, block: BlockId, session: SessionId) -> Outcome<JournalRow> {
+pub(crate) fn held_by(view: &dyn View, block: BlockId, session: SessionId) -> Outcome<JournalRow> {
     let inode = block.inode();
     let journal = journal_of(view, inode)?.filter(|journal| (journal.block, journal.session) == (block, session));
     Ok(journal.ok_or(JournalError::Lost { inode })?)
 }
 
 /// Stores a new journal. The caller stores its block.
-pub(crate) fn add<V: View>(txn: &mut Transaction<'_, V>, journal: &JournalRow) {
+pub(crate) fn add(txn: &mut Transaction<'_>, journal: &JournalRow) {
     save(txn, journal);
     txn.mark(key::journal_of_session(journal.session, journal.block.inode()));
     *txn.system.journals.get_or_insert(0) += 1;
 }
 
-pub(crate) fn save<V: View>(txn: &mut Transaction<'_, V>, journal: &JournalRow) {
+pub(crate) fn save(txn: &mut Transaction<'_>, journal: &JournalRow) {
     txn.put(key::journal(journal.block.inode()), journal);
 }
 
 /// Removes a journal. The caller commits or drops its block.
-pub(crate) fn remove<V: View>(txn: &mut Transaction<'_, V>, journal: &JournalRow) {
+pub(crate) fn remove(txn: &mut Transaction<'_>, journal: &JournalRow) {
     txn.remove(key::journal(journal.block.inode()));
     txn.remove(key::journal_of_session(journal.session, journal.block.inode()));
     txn.system.journals = txn.system.journals.filter(|count| *count > 1).map(|count| count - 1);
 }
 
 /// Removes a journal and its block.
-pub(crate) fn discard<V: View>(txn: &mut Transaction<'_, V>, journal: &JournalRow) -> Result<(), ViewError> {
+pub(crate) fn discard(txn: &mut Transaction<'_>, journal: &JournalRow) -> Result<(), ViewError> {
     let block: BlockRow = txn.rows.require(&key::block(journal.block))?;
     extents::drop_block(txn, journal.block, &block, txn.now);
     remove(txn, journal);
@@ -114,7 +114,7 @@ pub(crate) fn discard<V: View>(txn: &mut Transaction<'_, V>, journal: &JournalRo
 }
 
 /// Takes a journal from its writer. One without a checkpoint has no records, so it needs no recovery.
-pub(crate) fn transfer_usage<V: View>(txn: &mut Transaction<'_, V>, journal: &JournalRow) -> Result<(), ViewError> {
+pub(crate) fn transfer_usage(txn: &mut Transaction<'_>, journal: &JournalRow) -> Result<(), ViewError> {
     if journal.checkpoint == 0 {
         return discard(txn, journal);
     }
@@ -124,7 +124,7 @@ pub(crate) fn transfer_usage<V: View>(txn: &mut Transaction<'_, V>, journal: &Jo
 }
 
 /// Takes all journals from a session that ends.
-pub(crate) fn hand_over_all<V: View>(txn: &mut Transaction<'_, V>, session: SessionId) -> Result<(), ViewError> {
+pub(crate) fn hand_over_all(txn: &mut Transaction<'_>, session: SessionId) -> Result<(), ViewError> {
     if txn.system.journals.is_none() {
         return Ok(());
     }
@@ -133,7 +133,7 @@ pub(crate) fn hand_over_all<V: View>(txn: &mut Transaction<'_, V>, session: Sess
 
 /// Returns the file into which a journal is replayed. Returns `None` if the file was removed, or if the writer of the journal has opened
 /// it as a stream.
-pub(crate) fn target(view: &impl View, journal: &JournalRow) -> Outcome<Option<ContentEditor>> {
+pub(crate) fn target(view: &dyn View, journal: &JournalRow) -> Outcome<Option<ContentEditor>> {
     let Some(content) = ContentEditor::by_number(view, journal.block.inode())? else { return Ok(None) };
     let file = content.file()?;
     let takes_extents = !file.writing && matches!(file.data, FileData::Blocks { .. });

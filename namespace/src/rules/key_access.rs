@@ -9,7 +9,7 @@ use crate::model::{EncryptionError, InlineContent, InodeRow, Outcome, Rows, Stor
 use crate::rules::access::AccessContext;
 
 /// Returns the key of a name that a client has sent.
-pub(crate) fn find(view: &impl View, name: &str) -> Outcome<NamedKeyRow> {
+pub(crate) fn find(view: &dyn View, name: &str) -> Outcome<NamedKeyRow> {
     // An overlong name stays unknown, and the message repeats only its beginning.
     let name = &name[..name.floor_char_boundary(2 * MAX_NAME)];
     NamedKeyRow::find(view, name)?.ok_or_else(|| EncryptionError::Unknown { name: name.to_owned() }.into())
@@ -36,7 +36,7 @@ pub(crate) fn check_may_choose(caller: AccessContext<'_>, key: &NamedKeyRow) -> 
 }
 
 /// Returns a key. Fails unless it is enabled and the caller's client supports encryption.
-pub(crate) fn usable(view: &impl View, caller: AccessContext<'_>, key: KeyId) -> Outcome<NamedKeyRow> {
+pub(crate) fn usable(view: &dyn View, caller: AccessContext<'_>, key: KeyId) -> Outcome<NamedKeyRow> {
     let key = NamedKeyRow::load(view, key)?;
     if caller.secrets.is_none() {
         return Err(EncryptionError::ClientTooOld { name: key.name }.into());
@@ -64,13 +64,13 @@ fn secret(caller: AccessContext<'_>, key: &NamedKeyRow, version: u32) -> Result<
 }
 
 /// Returns whether the mark of a customer key restricts the caller. Below level 4 it is an ordinary attribute.
-pub(crate) fn is_bound_by_marks(view: &impl View, caller: AccessContext<'_>) -> Result<bool, ViewError> {
+pub(crate) fn is_bound_by_marks(view: &dyn View, caller: AccessContext<'_>) -> Result<bool, ViewError> {
     Ok(!caller.is_verbatim() && view.system()?.is_some_and(|system| system.level >= named_key::SINCE))
 }
 
 /// Refuses the content of an object with a customer key, which the caller would take for plaintext.
 pub(crate) fn check_customer_key(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     row: &InodeRow,
     place: impl FnOnce() -> String,
@@ -82,15 +82,15 @@ pub(crate) fn check_customer_key(
 }
 
 /// Derives the data keys for one query.
-pub(crate) struct Decryptor<'a, V> {
-    view: &'a V,
+pub(crate) struct Decryptor<'a> {
+    view: &'a dyn View,
     caller: AccessContext<'a>,
     /// The key that was checked last. Most files have only one.
     usable_key: Option<NamedKeyRow>,
 }
 
-impl<'a, V: View> Decryptor<'a, V> {
-    pub(crate) const fn new(view: &'a V, caller: AccessContext<'a>) -> Self {
+impl<'a> Decryptor<'a> {
+    pub(crate) const fn new(view: &'a dyn View, caller: AccessContext<'a>) -> Self {
         Self { view, caller, usable_key: None }
     }
 

@@ -20,7 +20,7 @@ pub(crate) struct KeyEnd {
 impl KeyEnd {
     /// Follows a key through directories that the caller must be allowed to search.
     pub(crate) fn find(
-        view: &impl View,
+        view: &dyn View,
         caller: AccessContext<'_>,
         bucket: &BucketRow,
         key: &ObjectKey,
@@ -42,7 +42,7 @@ impl KeyEnd {
     }
 
     /// Refuses as [`Self::check_change`] does, but not the owner of the directory, who could grant itself that right.
-    pub(crate) fn check_transfer(&self, view: &impl View, caller: AccessContext<'_>, key: &ObjectKey) -> Outcome<()> {
+    pub(crate) fn check_transfer(&self, view: &dyn View, caller: AccessContext<'_>, key: &ObjectKey) -> Outcome<()> {
         match caller.owns(&access::directory_entry(view, self.directory)?.0) {
             true => Ok(()),
             false => self.check_change(view, caller, key),
@@ -50,7 +50,7 @@ impl KeyEnd {
     }
 
     /// Refuses unless the caller may remove the entry, or add one if there is none.
-    pub(crate) fn check_change(&self, view: &impl View, caller: AccessContext<'_>, key: &ObjectKey) -> Outcome<()> {
+    pub(crate) fn check_change(&self, view: &dyn View, caller: AccessContext<'_>, key: &ObjectKey) -> Outcome<()> {
         let parent = || key.show_names(self.depth);
         match &self.entry {
             Some(row) => caller.check_remove(view, self.directory, row, parent, || key.show()),

@@ -79,7 +79,7 @@ impl KeyItem {
 
 /// Returns one page of the keys of a bucket.
 pub fn list(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     bucket: &str,
     query: &KeyQuery<'_>,
@@ -134,8 +134,8 @@ struct ListingFrame {
     pending_directories: Vec<(Vec<u8>, InodeRow)>,
 }
 
-struct KeyWalk<'a, V> {
-    view: &'a V,
+struct KeyWalk<'a> {
+    view: &'a dyn View,
     caller: AccessContext<'a>,
     query: &'a KeyQuery<'a>,
     /// The path of the top frame. It is empty or ends with a slash.
@@ -146,7 +146,7 @@ struct KeyWalk<'a, V> {
     position: Vec<u8>,
 }
 
-impl<V: View> KeyWalk<'_, V> {
+impl KeyWalk<'_> {
     /// Positions the walk at the first candidate key. Returns `false` if no key can match.
     fn start(&mut self, bucket: InodeId) -> Outcome<bool> {
         let KeyQuery { prefix, after, .. } = *self.query;

@@ -10,7 +10,7 @@ use crate::rules::transaction::Transaction;
 const ALL_ROWS_SINCE: ClusterLevel = ClusterLevel::new(4);
 
 /// Reads an inode's locks of one family.
-pub fn load_table(view: &impl View, inode: InodeId, family: LockFamily) -> Result<LockTable, ViewError> {
+pub fn load_table(view: &dyn View, inode: InodeId, family: LockFamily) -> Result<LockTable, ViewError> {
     let mut rows = Vec::new();
     // Each family has its own limit. Members of older versions read only as many rows as one of them may have.
     let reads_all = view.system()?.is_some_and(|system| system.level >= ALL_ROWS_SINCE);
@@ -25,7 +25,7 @@ pub fn load_table(view: &impl View, inode: InodeId, family: LockFamily) -> Resul
 }
 
 /// Returns the session to which the locks of an inode are delegated.
-pub fn delegate_of(view: &impl View, inode: InodeId) -> Result<Option<SessionId>, ViewError> {
+pub fn delegate_of(view: &dyn View, inode: InodeId) -> Result<Option<SessionId>, ViewError> {
     let Some((key, value)) = view.page(&key::locks(inode), 1)?.pop() else { return Ok(None) };
     let row: LocksRow = codec::decode(&key, &value)?;
     let (_, owner) = key::lock_of(&key)?;
@@ -33,8 +33,8 @@ pub fn delegate_of(view: &impl View, inode: InodeId) -> Result<Option<SessionId>
 }
 
 /// Removes at most `budget` lock rows of an ended session, and reduces `budget`. Returns `true` if none remain.
-pub(crate) fn release_session<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn release_session(
+    txn: &mut Transaction<'_>,
     session: SessionId,
     budget: &mut usize,
 ) -> Result<bool, ViewError> {
@@ -56,8 +56,8 @@ pub(crate) fn release_session<V: View>(
 }
 
 /// Stores the locks of an owner, and updates the session's index of locked inodes.
-pub(crate) fn put<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn put(
+    txn: &mut Transaction<'_>,
     inode: InodeId,
     family: LockFamily,
     owner: LockOwner,
@@ -78,7 +78,7 @@ pub(crate) fn put<V: View>(
 }
 
 /// Adds `change` to the lock count of the owner's session.
-pub(crate) fn count<V: View>(txn: &mut Transaction<'_, V>, owner: LockOwner, change: i64) -> Result<(), ViewError> {
+pub(crate) fn count(txn: &mut Transaction<'_>, owner: LockOwner, change: i64) -> Result<(), ViewError> {
     if change != 0 {
         let key = key::session(owner.session);
         let mut row: SessionRow = txn.rows.require(&key)?;

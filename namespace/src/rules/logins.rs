@@ -18,8 +18,8 @@ use crate::rules::transaction::Transaction;
 const RETENTION: Duration = Duration::from_secs(3600);
 
 /// Creates or extends a login.
-pub(crate) fn grant<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn grant(
+    txn: &mut Transaction<'_>,
     terms: &LoginTerms,
     name: &str,
     user: &UserRow,
@@ -53,7 +53,7 @@ pub(crate) fn grant<V: View>(
 }
 
 /// Removes the login of a key. Returns `false` if it has none. The caller ends its sessions.
-pub(crate) fn remove<V: View>(txn: &mut Transaction<'_, V>, public_key: &PublicKey) -> Result<bool, ViewError> {
+pub(crate) fn remove(txn: &mut Transaction<'_>, public_key: &PublicKey) -> Result<bool, ViewError> {
     let Some(row) = txn.rows.row::<LoginRow>(&key::login(public_key))? else { return Ok(false) };
     txn.remove(key::login(public_key));
     txn.remove(key::login_expiry(row.expires, public_key));
@@ -65,12 +65,12 @@ pub(crate) fn remove<V: View>(txn: &mut Transaction<'_, V>, public_key: &PublicK
 }
 
 /// Returns the keys of at most `limit` logins that have expired long enough ago to be removed.
-pub fn removable_logins(view: &impl View, now: Timestamp, limit: usize) -> Result<Vec<PublicKey>, ViewError> {
+pub fn removable_logins(view: &dyn View, now: Timestamp, limit: usize) -> Result<Vec<PublicKey>, ViewError> {
     let retention = u64::try_from(RETENTION.as_nanos()).expect("an hour fits in u64");
     let range = key::logins_expired_before(Timestamp::from_nanos(now.nanos().saturating_sub(retention)));
     view.page(&range, limit)?.iter().map(|(index_key, _)| key::login_of_expiry(index_key)).collect()
 }
 
-fn count(view: &impl View, user: &str) -> Result<u32, ViewError> {
+fn count(view: &dyn View, user: &str) -> Result<u32, ViewError> {
     Ok(view.row(&key::login_count(user))?.unwrap_or(0))
 }

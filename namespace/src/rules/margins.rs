@@ -19,8 +19,8 @@ pub(crate) struct Rewrite {
 }
 
 /// Compares the margins before and after the writes of a transaction. `rule` applies to blocks without one of their own.
-pub(crate) fn check_writes<V: View>(
-    txn: &Transaction<'_, V>,
+pub(crate) fn check_writes(
+    txn: &Transaction<'_>,
     (outages, rule): (&Outages, SpreadRule),
     rewrite: Option<&Rewrite>,
 ) -> Outcome<()> {
@@ -56,7 +56,7 @@ fn has_given_up(old: &BlockRow, new: &BlockRow) -> bool {
 }
 
 /// Returns the blocks that existed and were written, and all members of their stripes.
-fn affected_blocks<V: View>(txn: &Transaction<'_, V>) -> Result<BTreeSet<BlockId>, ViewError> {
+fn affected_blocks(txn: &Transaction<'_>) -> Result<BTreeSet<BlockId>, ViewError> {
     let before = txn.rows.base();
     let mut blocks = BTreeSet::new();
     let mut stripes = BTreeSet::new();
@@ -85,15 +85,15 @@ impl WantedMargins {
 }
 
 /// Computes margins in one state, and caches its datanodes and stripes.
-struct MarginReader<'a, V> {
-    view: &'a V,
+struct MarginReader<'a> {
+    view: &'a dyn View,
     outages: &'a Outages,
     nodes: BTreeMap<NodeId, Option<NodeRow>>,
     stripes: BTreeMap<StripeId, Margin>,
 }
 
-impl<'a, V: View> MarginReader<'a, V> {
-    const fn new(view: &'a V, outages: &'a Outages) -> Self {
+impl<'a> MarginReader<'a> {
+    const fn new(view: &'a dyn View, outages: &'a Outages) -> Self {
         Self { view, outages, nodes: BTreeMap::new(), stripes: BTreeMap::new() }
     }
 

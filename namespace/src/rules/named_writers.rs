@@ -18,13 +18,13 @@ use crate::rules::sessions;
 use crate::rules::transaction::Transaction;
 
 /// Returns the session of the writer `name` of user `uid`, or `None` if that writer holds no lease.
-pub fn session_of(view: &impl View, uid: u32, name: &str) -> Result<Option<SessionId>, ViewError> {
+pub fn session_of(view: &dyn View, uid: u32, name: &str) -> Result<Option<SessionId>, ViewError> {
     view.row(&key::writer(uid, name))
 }
 
 /// Switches the transaction from the gateway's session to the session of the writer `name`. A writer without a session
 /// uses the next unallocated session id, and [`settle`] opens that session if the command acquires a lease.
-pub(crate) fn act_as<V: View>(txn: &mut Transaction<'_, V>, name: &str) -> Result<(), ViewError> {
+pub(crate) fn act_as(txn: &mut Transaction<'_>, name: &str) -> Result<(), ViewError> {
     let session = session_of(&txn.rows, txn.caller.uid(), name)?.unwrap_or(txn.system.next_session);
     txn.gateway = txn.session.replace(session);
     Ok(())
@@ -33,7 +33,7 @@ pub(crate) fn act_as<V: View>(txn: &mut Transaction<'_, V>, name: &str) -> Resul
 /// Fails with `LeaseLost` unless the current lease of the file has this grant number (invariant 4).
 ///
 /// [`LeaseGrant::UNWRITTEN`] matches a lease under which nothing has been written yet, or one without a recorded grant.
-pub(crate) fn check_grant(view: &impl View, (inode, grant_number): (InodeId, u64)) -> Outcome<()> {
+pub(crate) fn check_grant(view: &dyn View, (inode, grant_number): (InodeId, u64)) -> Outcome<()> {
     let Some(lease) = view.lease(inode)? else { return Err(Error::LeaseLost { inode }.into()) };
     let is_current_grant = match lease.grant {
         Some(grant) if grant_number == LeaseGrant::UNWRITTEN => {
@@ -48,7 +48,7 @@ pub(crate) fn check_grant(view: &impl View, (inode, grant_number): (InodeId, u64
 
 /// Updates the sessions of named writers after a command: opens one for a writer that acquired its first lease, and
 /// removes the sessions of writers that lost their last lease (invariant 1).
-pub(crate) fn settle<V: View>(txn: &mut Transaction<'_, V>, name: Option<&str>) -> Result<(), ViewError> {
+pub(crate) fn settle(txn: &mut Transaction<'_>, name: Option<&str>) -> Result<(), ViewError> {
     let mut changes: Vec<(InodeId, Option<SessionId>, Option<SessionId>)> = Vec::new();
     for (key, value) in txn.rows.writes_of(b'l') {
         let old_writer = txn.rows.base().row::<LeaseRow>(key)?.and_then(|lease| lease.writer);
@@ -84,7 +84,7 @@ pub(crate) fn settle<V: View>(txn: &mut Transaction<'_, V>, name: Option<&str>) 
 ///
 /// Files are closed roughly in the order of their creation, so the search starts at `last_closed`. From the beginning, it
 /// would pass a tombstone for every file that the writer has closed.
-fn has_open_file(view: &impl View, writer: SessionId, last_closed: InodeId) -> Result<bool, ViewError> {
+fn has_open_file(view: &dyn View, writer: SessionId, last_closed: InodeId) -> Result<bool, ViewError> {
     let files = key::open_files(writer);
     let start = key::open_file(writer, last_closed);
     Ok(!view.scan(&start, &files.to, 1)?.is_empty() || !view.scan(&files.from, &start, 1)?.is_empty())

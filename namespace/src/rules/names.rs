@@ -8,14 +8,14 @@
 use types::InodeId;
 
 use crate::model::limits::MAX_LINKS;
-use crate::model::{EntryRef, Error, InodeBody, InodeRow, Outcome, Rows, UsageChange, View, ViewError, key, rows};
+use crate::model::{EntryRef, Error, InodeBody, InodeRow, Outcome, Rows, UsageChange, ViewError, key, rows};
 use crate::rules::home::InodeLocation;
 use crate::rules::transaction::Transaction;
 use crate::rules::{accounting, handles, resolve, xattr};
 
 /// Adds a hard link at `slot`, which must be empty. The caller updates the usage of its directory.
-pub(crate) fn add<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn add(
+    txn: &mut Transaction<'_>,
     location: &InodeLocation,
     row: &mut InodeRow,
     slot: &EntryRef,
@@ -34,15 +34,15 @@ pub(crate) fn add<V: View>(
     Ok(())
 }
 
-fn put_reference<V: View>(txn: &mut Transaction<'_, V>, inode: InodeId, slot: &EntryRef) {
+fn put_reference(txn: &mut Transaction<'_>, inode: InodeId, slot: &EntryRef) {
     txn.put(key::entry(slot.directory, &slot.name), &inode);
     txn.mark(key::back_link(inode, slot));
 }
 
 /// Writes the entry and back link of a name that moves from `from` to `to`. Returns the usage that moves with it. The
 /// caller removes the old entry and updates both directories.
-pub(crate) fn put<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn put(
+    txn: &mut Transaction<'_>,
     row: &InodeRow,
     from: &EntryRef,
     to: &EntryRef,
@@ -65,11 +65,7 @@ pub(crate) fn put<V: View>(
 
 /// Removes one name, and with the last name the inode. Returns the usage to subtract from the directory. The entry must
 /// still exist; the caller removes it and updates the usage.
-pub(crate) fn unlink<V: View>(
-    txn: &mut Transaction<'_, V>,
-    slot: &EntryRef,
-    row: &InodeRow,
-) -> Result<UsageChange, ViewError> {
+pub(crate) fn unlink(txn: &mut Transaction<'_>, slot: &EntryRef, row: &InodeRow) -> Result<UsageChange, ViewError> {
     let inode = row.inode;
     if row.names.is_some() {
         txn.remove(key::back_link(inode, slot));
@@ -100,11 +96,7 @@ pub(crate) fn unlink<V: View>(
 
 /// Moves the usage of an inode to another name if `removed` was its counting name (invariant 2). Returns the usage that
 /// moved.
-fn transfer_usage<V: View>(
-    txn: &mut Transaction<'_, V>,
-    removed: &EntryRef,
-    row: &InodeRow,
-) -> Result<UsageChange, ViewError> {
+fn transfer_usage(txn: &mut Transaction<'_>, removed: &EntryRef, row: &InodeRow) -> Result<UsageChange, ViewError> {
     let inode = row.inode;
     if !is_counted_at(txn, inode, removed)? {
         return Ok(UsageChange::default());
@@ -128,7 +120,7 @@ fn transfer_usage<V: View>(
     Ok(delta)
 }
 
-fn is_counted_at<V: View>(txn: &Transaction<'_, V>, inode: InodeId, slot: &EntryRef) -> Result<bool, ViewError> {
+fn is_counted_at(txn: &Transaction<'_>, inode: InodeId, slot: &EntryRef) -> Result<bool, ViewError> {
     let link = txn.rows.link(inode)?;
     Ok(link.is_some_and(|link| link.parent == slot.directory && link.name == slot.name))
 }

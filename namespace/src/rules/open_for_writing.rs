@@ -6,7 +6,7 @@ use crate::model::{HandlesRow, InodeBody, InodeRow, Rows, View, ViewError, codec
 use crate::rules::journals;
 
 /// Returns a session that has a file open for writing. Below level 4, only a lease counts.
-pub(crate) fn writing_session(view: &impl View, row: &InodeRow) -> Result<Option<SessionId>, ViewError> {
+pub(crate) fn writing_session(view: &dyn View, row: &InodeRow) -> Result<Option<SessionId>, ViewError> {
     let InodeBody::File(file) = &row.body else { return Ok(None) };
     if file.writing {
         return Ok(view.lease(row.inode)?.map(|lease| lease.session));

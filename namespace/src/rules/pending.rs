@@ -19,13 +19,13 @@ use crate::rules::{classes, extents, file_keys, writer};
 const RELAYED_SINCE: ClusterLevel = ClusterLevel::new(4);
 
 /// Returns the gateway whose blocks the command of a named writer may commit.
-pub(crate) fn relaying_gateway<V: View>(txn: &Transaction<'_, V>) -> Option<SessionId> {
+pub(crate) fn relaying_gateway(txn: &Transaction<'_>) -> Option<SessionId> {
     txn.gateway.filter(|_| txn.level() >= RELAYED_SINCE)
 }
 
 /// Allocates one block for each pipeline. The block ids use a fresh inode number that no file gets.
-pub(crate) fn allocate<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn allocate(
+    txn: &mut Transaction<'_>,
     replication: u8,
     pipelines: &[Vec<BlockLocation>],
 ) -> Outcome<Vec<NewBlock>> {
@@ -57,7 +57,7 @@ pub(crate) fn allocate<V: View>(
 ///
 /// Counting scans the tombstones of the session's recent blocks, so one count is reused for as many allocations as
 /// possible.
-fn use_allowance<V: View>(txn: &mut Transaction<'_, V>, session: SessionId, count: u32) -> Outcome<()> {
+fn use_allowance(txn: &mut Transaction<'_>, session: SessionId, count: u32) -> Outcome<()> {
     let row: SessionRow = txn.rows.require(&key::session(session))?;
     let limit = saturating_u32(MAX_PENDING);
     let allowance = match row.allowance {
@@ -82,11 +82,7 @@ pub(crate) struct CommitRequirements {
 }
 
 /// Commits a preallocated block of the session. The same command must add the extents that refer to it.
-pub(crate) fn commit<V: View>(
-    txn: &mut Transaction<'_, V>,
-    written_block: &BlockDone,
-    terms: &CommitRequirements,
-) -> Outcome<()> {
+pub(crate) fn commit(txn: &mut Transaction<'_>, written_block: &BlockDone, terms: &CommitRequirements) -> Outcome<()> {
     let block = written_block.block;
     let (key, mut row) = require_pending_block(txn, block)?;
     file_keys::check_same(&txn.rows, terms.key, row.cipher.map(|cipher| cipher.key), || block.to_string())?;
@@ -96,7 +92,7 @@ pub(crate) fn commit<V: View>(
     if written_block.length == ByteSize::ZERO || written_block.length > terms.max_length {
         return Err(Error::BlockLength { block, length: written_block.length, limit: terms.max_length }.into());
     }
-    let (finalized_replicas, unfinished_replicas) = Transaction::<V>::split(&row, block, &written_block.replicas)?;
+    let (finalized_replicas, unfinished_replicas) = Transaction::split(&row, block, &written_block.replicas)?;
     writer::check_finished(block, finalized_replicas.len(), terms.min_replicas, terms.requirements.replicas)?;
     classes::mark_committed(txn, &mut row);
     row.class = terms.class;
@@ -114,22 +110,22 @@ pub(crate) fn commit<V: View>(
 }
 
 /// Frees a preallocated block that the session no longer needs.
-pub(crate) fn release<V: View>(txn: &mut Transaction<'_, V>, block: BlockId) -> Outcome<()> {
+pub(crate) fn release(txn: &mut Transaction<'_>, block: BlockId) -> Outcome<()> {
     let row = take(txn, block)?;
     extents::drop_block(txn, block, &row, txn.now);
     Ok(())
 }
 
 /// Takes a block from the session, and returns its row. The caller gives it another owner or drops it.
-pub(crate) fn take<V: View>(txn: &mut Transaction<'_, V>, block: BlockId) -> Outcome<BlockRow> {
+pub(crate) fn take(txn: &mut Transaction<'_>, block: BlockId) -> Outcome<BlockRow> {
     let (key, row) = require_pending_block(txn, block)?;
     txn.remove(key);
     Ok(row)
 }
 
 /// Frees at most `budget` blocks of an ended session, and reduces `budget`. Returns `true` if none remain.
-pub(crate) fn free_session<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn free_session(
+    txn: &mut Transaction<'_>,
     session: SessionId,
     budget: &mut usize,
 ) -> Result<bool, ViewError> {
@@ -145,7 +141,7 @@ pub(crate) fn free_session<V: View>(
     Ok(is_done)
 }
 
-fn require_pending_block<V: View>(txn: &Transaction<'_, V>, block: BlockId) -> Outcome<(Vec<u8>, BlockRow)> {
+fn require_pending_block(txn: &Transaction<'_>, block: BlockId) -> Outcome<(Vec<u8>, BlockRow)> {
     let key = key::pending(relaying_gateway(txn).unwrap_or(txn.require_session()?), block);
     if txn.rows.get(&key)?.is_none() {
         return Err(Error::NotPending { block }.into());

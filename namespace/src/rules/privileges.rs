@@ -2,7 +2,7 @@
 
 use types::ClusterLevel;
 
-use crate::model::{InodeRow, View};
+use crate::model::InodeRow;
 use crate::rules::transaction::Transaction;
 use crate::rules::{access, xattr};
 
@@ -11,7 +11,7 @@ use crate::rules::{access, xattr};
 const STRICT_LEVEL: ClusterLevel = ClusterLevel::new(4);
 
 /// Removes all privileges. Call it before the owner or the group changes.
-pub(crate) fn drop_all<V: View>(txn: &mut Transaction<'_, V>, row: &mut InodeRow) {
+pub(crate) fn drop_all(txn: &mut Transaction<'_>, row: &mut InodeRow) {
     row.mode = access::without_privileges(row.mode);
     if txn.level() >= STRICT_LEVEL {
         row.mode = txn.caller.permitted_mode(row.mode, row.gid);
@@ -20,7 +20,7 @@ pub(crate) fn drop_all<V: View>(txn: &mut Transaction<'_, V>, row: &mut InodeRow
 }
 
 /// Removes the privileges that a write ends. A superuser keeps the mode, unless `clear_suid` is set.
-pub(crate) fn drop_for_write<V: View>(txn: &mut Transaction<'_, V>, row: &mut InodeRow, clear_suid: bool) {
+pub(crate) fn drop_for_write(txn: &mut Transaction<'_>, row: &mut InodeRow, clear_suid: bool) {
     if clear_suid || !txn.caller.is_superuser() {
         drop_all(txn, row);
     } else {
@@ -29,7 +29,7 @@ pub(crate) fn drop_for_write<V: View>(txn: &mut Transaction<'_, V>, row: &mut In
 }
 
 /// Removes the privileges of an existing file when the caller takes its lease.
-pub(crate) fn drop_for_append<V: View>(txn: &mut Transaction<'_, V>, row: &mut InodeRow) {
+pub(crate) fn drop_for_append(txn: &mut Transaction<'_>, row: &mut InodeRow) {
     if txn.level() >= STRICT_LEVEL {
         drop_for_write(txn, row, false);
     }

@@ -16,7 +16,7 @@ use crate::rules::transaction::Transaction;
 const MUTABLE_XATTRS: [&[u8]; 2] = [b"user.s3.tags", b"trusted.s3.acl"];
 
 /// Refuses a command that uses the name of the snapshot directory, changes a version, or moves one away from its key.
-pub(crate) fn check_writes<V: View>(txn: &Transaction<'_, V>) -> Outcome<()> {
+pub(crate) fn check_writes(txn: &Transaction<'_>) -> Outcome<()> {
     let before = txn.rows.base();
     for (key, value) in txn.rows.writes_of(b'n') {
         let directory = key::owner_of(key)?;
@@ -64,7 +64,7 @@ pub(crate) fn check_writable(row: &InodeRow, place: &PathRef) -> Outcome<()> {
     }
 }
 
-fn immutable(view: &impl View, inode: InodeId) -> Result<VersionError, ViewError> {
+fn immutable(view: &dyn View, inode: InodeId) -> Result<VersionError, ViewError> {
     let path = resolve::path_to(view, inode)?.filter(|path| !path.contains(&0));
     let place = path.map_or_else(|| inode.to_string(), |path| String::from_utf8_lossy(&path).into_owned());
     Ok(VersionError::Immutable { place })
@@ -90,7 +90,7 @@ fn is_same_version(old: &InodeRow, new: &InodeRow) -> bool {
 
 /// Refuses to remove a directory that has snapshots or versioning, or contains such a directory. The error names one of
 /// them.
-pub(crate) fn check_removal(view: &impl View, place: &PathRef, top: InodeId) -> Outcome<()> {
+pub(crate) fn check_removal(view: &dyn View, place: &PathRef, top: InodeId) -> Outcome<()> {
     if view.directory(top)?.is_none_or(|row| row.protection().guarded == 0) {
         return Ok(());
     }
@@ -114,7 +114,7 @@ pub(crate) fn check_removal(view: &impl View, place: &PathRef, top: InodeId) -> 
 }
 
 /// Returns the nearest directory with versioning at or above a directory.
-pub(crate) fn versioned_directory(view: &impl View, directory: InodeId) -> Result<Option<InodeId>, ViewError> {
+pub(crate) fn versioned_directory(view: &dyn View, directory: InodeId) -> Result<Option<InodeId>, ViewError> {
     let mut at = directory;
     while let Some(row) = view.directory(at)? {
         if row.protection().versioning.is_some() {

@@ -11,7 +11,7 @@ use crate::rules::{resolve, standby};
 
 /// Fails if the command has increased usage beyond a quota (invariant 10). Only the net change counts, so a move does
 /// not affect a common ancestor.
-pub(crate) fn check_all<V: View>(txn: &Transaction<'_, V>) -> Outcome<()> {
+pub(crate) fn check_all(txn: &Transaction<'_>) -> Outcome<()> {
     txn.watched_quotas()
         .try_for_each(|(directory, transferred)| check_directory(txn.rows.base(), &txn.rows, directory, transferred))
 }
@@ -19,8 +19,8 @@ pub(crate) fn check_all<V: View>(txn: &Transaction<'_, V>) -> Outcome<()> {
 /// Fails if the change from `before` to `after` violates the quota of `directory`. `files` and `raw_bytes` are the
 /// usage that was transferred from removed hard links, which is exempt.
 fn check_directory(
-    before: &impl View,
-    after: &impl View,
+    before: &dyn View,
+    after: &dyn View,
     directory: InodeId,
     (files, raw_bytes): (i64, i64),
 ) -> Outcome<()> {
@@ -45,7 +45,7 @@ fn check_directory(
 }
 
 /// Fails unless the quotas at and above a directory have room for `raw_bytes` more bytes.
-pub(crate) fn check_room(view: &impl View, directory: InodeId, raw_bytes: u64) -> Outcome<()> {
+pub(crate) fn check_room(view: &dyn View, directory: InodeId, raw_bytes: u64) -> Outcome<()> {
     let mut current = directory;
     while let Some(row) = view.directory(current)? {
         let needed = row.usage.raw_bytes.saturating_add(raw_bytes);

@@ -8,7 +8,7 @@ use types::{BlockId, ClusterLevel, StorageId};
 
 use crate::model::codec::{self, EMPTY};
 use crate::model::system::IndexCoverage;
-use crate::model::{BlockRow, Overlay, RowWrite, Rows, View, ViewError, key, rows};
+use crate::model::{BlockRow, Overlay, RowWrite, Rows, ViewError, key, rows};
 use crate::rules::transaction::Transaction;
 use crate::rules::volume_owners;
 
@@ -16,10 +16,7 @@ use crate::rules::volume_owners;
 pub const SINCE: ClusterLevel = ClusterLevel::new(4);
 
 /// Adds the changes of the index that follow from the rows of blocks and datanodes in an overlay.
-pub(crate) fn follow_writes<V: View>(
-    rows: &mut Overlay<'_, V>,
-    coverage: Option<IndexCoverage>,
-) -> Result<(), ViewError> {
+pub(crate) fn follow_writes(rows: &mut Overlay<'_>, coverage: Option<IndexCoverage>) -> Result<(), ViewError> {
     let Some(coverage) = coverage else { return Ok(()) };
     volume_owners::follow_writes(rows)?;
     let mut changes = IndexChanges::default();
@@ -35,7 +32,7 @@ pub(crate) fn follow_writes<V: View>(
 }
 
 /// Indexes up to `limit` more blocks, and returns whether others remain. The transaction must not write blocks.
-pub(crate) fn extend<V: View>(txn: &mut Transaction<'_, V>, limit: usize) -> Result<bool, ViewError> {
+pub(crate) fn extend(txn: &mut Transaction<'_>, limit: usize) -> Result<bool, ViewError> {
     let range = match txn.system.replica_index {
         None => {
             let owners = rows::nodes(&txn.rows)?.iter().flat_map(volume_owners::rows_of).collect();
@@ -80,7 +77,7 @@ impl IndexChanges {
         }
     }
 
-    fn write<V: View>(self, rows: &mut Overlay<'_, V>) -> Result<(), ViewError> {
+    fn write(self, rows: &mut Overlay<'_>) -> Result<(), ViewError> {
         rows.absorb(self.replicas);
         for (storage, change) in self.bytes.into_iter().filter(|(_, change)| *change != 0) {
             let key = key::volume_bytes(storage);

@@ -2,11 +2,11 @@
 
 use types::{BlockId, GenStamp, StorageId};
 
-use crate::model::{BlockLocation, BlockRow, BlockState, Error, Outcome, Rows, View};
+use crate::model::{BlockLocation, BlockRow, BlockState, Error, Outcome, Rows};
 use crate::rules::transaction::Transaction;
 
 /// Returns the row of a block. Fails unless it is committed at `generation`.
-pub(crate) fn committed<V: View>(txn: &Transaction<'_, V>, block: BlockId, generation: GenStamp) -> Outcome<BlockRow> {
+pub(crate) fn committed(txn: &Transaction<'_>, block: BlockId, generation: GenStamp) -> Outcome<BlockRow> {
     let row = txn.rows.block(block)?.ok_or(Error::NoSuchBlock { block })?;
     if row.generation != generation {
         return Err(Error::StaleGeneration { block, given: generation, current: row.generation }.into());
@@ -24,7 +24,7 @@ pub(crate) fn take(list: &mut Vec<BlockLocation>, storage: StorageId) -> Option<
 }
 
 /// Schedules the deletion of damaged replicas once enough good ones exist.
-pub(crate) fn drop_bad_if_enough<V: View>(txn: &mut Transaction<'_, V>, block: BlockId, row: &mut BlockRow) {
+pub(crate) fn drop_bad_if_enough(txn: &mut Transaction<'_>, block: BlockId, row: &mut BlockRow) {
     if row.missing() == 0 && row.is_readable() {
         let bad = std::mem::take(&mut row.bad);
         txn.discard_replicas(block, row, row.generation, bad);

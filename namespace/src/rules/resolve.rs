@@ -27,7 +27,7 @@ pub(crate) fn show_parent(place: &PathRef, slot: &EntryRef) -> String {
 }
 
 /// Resolves a path to a slot, which may be empty. Every parent must exist and be searchable by the caller.
-pub(crate) fn slot(view: &impl View, caller: AccessContext<'_>, place: &PathRef) -> Outcome<EntryRef> {
+pub(crate) fn slot(view: &dyn View, caller: AccessContext<'_>, place: &PathRef) -> Outcome<EntryRef> {
     let path = parse(place)?;
     let Some(name) = path.last() else { return slot_of_inode(view, caller, place.base) };
     let mut directory = base_directory(view, caller, place.base)?;
@@ -66,7 +66,7 @@ pub(crate) fn not_a_file(place: &PathRef, row: &InodeRow) -> Outcome<Error> {
 }
 
 /// Resolves a path to its entry and inode. Fails with `NotFound` if it does not exist.
-pub(crate) fn find(view: &impl View, caller: AccessContext<'_>, place: &PathRef) -> Outcome<(EntryRef, InodeRow)> {
+pub(crate) fn find(view: &dyn View, caller: AccessContext<'_>, place: &PathRef) -> Outcome<(EntryRef, InodeRow)> {
     let slot = slot(view, caller, place)?;
     let Some(row) = view.entry(slot.directory, &slot.name)? else {
         return Err(Error::NotFound { place: path::show(place) }.into());
@@ -81,7 +81,7 @@ pub(crate) fn find(view: &impl View, caller: AccessContext<'_>, place: &PathRef)
 /// Resolves a path to an inode and its location. An inode number with an empty path also finds unnamed files, and open
 /// files in removed subtrees.
 pub(crate) fn find_inode(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     place: &PathRef,
 ) -> Outcome<(InodeLocation, InodeRow)> {
@@ -104,7 +104,7 @@ pub(crate) fn find_inode(
 }
 
 /// Returns `base` if it is a directory in the tree, and the caller can search it and its ancestors.
-pub(crate) fn base_directory(view: &impl View, caller: AccessContext<'_>, base: InodeId) -> Outcome<InodeId> {
+pub(crate) fn base_directory(view: &dyn View, caller: AccessContext<'_>, base: InodeId) -> Outcome<InodeId> {
     if base == InodeId::ROOT || is_attached(view, base)? {
         caller.check_ancestors(view, base)?;
         return Ok(base);
@@ -121,14 +121,14 @@ pub(crate) fn base_directory(view: &impl View, caller: AccessContext<'_>, base: 
 }
 
 /// Returns the entry of a directory, or the first entry of another inode.
-pub(crate) fn first_slot(view: &impl View, inode: InodeId) -> Result<Option<EntryRef>, ViewError> {
+pub(crate) fn first_slot(view: &dyn View, inode: InodeId) -> Result<Option<EntryRef>, ViewError> {
     Ok(match view.link(inode)? {
         Some(link) => Some(EntryRef { directory: link.parent, name: link.name }),
         None => view.directory(inode)?.map(|row| EntryRef { directory: row.parent, name: row.name }),
     })
 }
 
-fn slot_of_inode(view: &impl View, caller: AccessContext<'_>, inode: InodeId) -> Outcome<EntryRef> {
+fn slot_of_inode(view: &dyn View, caller: AccessContext<'_>, inode: InodeId) -> Outcome<EntryRef> {
     if inode == InodeId::ROOT {
         return Ok(EntryRef::root());
     }
@@ -150,7 +150,7 @@ fn slot_of_inode(view: &impl View, caller: AccessContext<'_>, inode: InodeId) ->
 }
 
 /// Formats the path of a directory for error messages.
-pub(crate) fn path_of(view: &impl View, directory: InodeId) -> Result<String, ViewError> {
+pub(crate) fn path_of(view: &dyn View, directory: InodeId) -> Result<String, ViewError> {
     let mut path = String::new();
     let mut current = directory;
     while current != InodeId::ROOT && current != InodeId::NONE {
@@ -162,7 +162,7 @@ pub(crate) fn path_of(view: &impl View, directory: InodeId) -> Result<String, Vi
 }
 
 /// Returns one current path of an inode, or `None` if it has no name in the tree.
-pub(crate) fn path_to(view: &impl View, inode: InodeId) -> Result<Option<Vec<u8>>, ViewError> {
+pub(crate) fn path_to(view: &dyn View, inode: InodeId) -> Result<Option<Vec<u8>>, ViewError> {
     let slot = match slot_of_inode(view, AccessContext::SYSTEM, inode) {
         Ok(slot) => slot,
         Err(QueryError::Refused(_)) => return Ok(None),
@@ -179,7 +179,7 @@ pub(crate) fn path_to(view: &impl View, inode: InodeId) -> Result<Option<Vec<u8>
 }
 
 /// Returns whether a directory is reachable from the root, and not in a removed subtree or the trash.
-pub(crate) fn is_attached(view: &impl View, directory: InodeId) -> Result<bool, ViewError> {
+pub(crate) fn is_attached(view: &dyn View, directory: InodeId) -> Result<bool, ViewError> {
     let parent = |current| match current {
         InodeId::ROOT => Ok(Some(InodeId::NONE)),
         _ => Ok(view.directory(current)?.map(|row| row.parent).filter(|parent| *parent != InodeId::NONE)),
@@ -189,7 +189,7 @@ pub(crate) fn is_attached(view: &impl View, directory: InodeId) -> Result<bool, 
 }
 
 /// Returns whether `directory` is `ancestor` or below it.
-pub(crate) fn is_within(view: &impl View, directory: InodeId, ancestor: InodeId) -> Result<bool, ViewError> {
+pub(crate) fn is_within(view: &dyn View, directory: InodeId, ancestor: InodeId) -> Result<bool, ViewError> {
     let mut current = directory;
     while current != ancestor {
         match view.directory(current)? {

@@ -4,7 +4,7 @@ use crate::model::limits::RESULT_SLOTS;
 use crate::model::{CommandOrigin, Error, Reply, ResultRow, Rows, View, ViewError, key};
 
 /// Returns the stored result of an operation, if its session still has it.
-pub(crate) fn known_result(view: &impl View, origin: CommandOrigin) -> Result<Option<Result<Reply, Error>>, ViewError> {
+pub(crate) fn known_result(view: &dyn View, origin: CommandOrigin) -> Result<Option<Result<Reply, Error>>, ViewError> {
     let stored: Option<ResultRow> = view.row(&slot_key(origin))?;
     Ok(stored.filter(|stored| stored.sequence == origin.sequence).map(|stored| stored.result))
 }

@@ -3,12 +3,12 @@
 use types::SessionId;
 
 use crate::model::identity::SessionOwner;
-use crate::model::{SessionRow, View, key};
+use crate::model::{SessionRow, key};
 use crate::rules::transaction::Transaction;
 
 /// Stores a new session. `writer` is the uid of a named writer, whose name is `client`.
-pub(crate) fn open<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn open(
+    txn: &mut Transaction<'_>,
     client: &str,
     owner: Option<SessionOwner>,
     writer: Option<u32>,
@@ -37,7 +37,7 @@ pub(crate) fn open<V: View>(
 }
 
 /// Marks a session whose resources are released in several steps.
-pub(crate) fn begin_ending<V: View>(txn: &mut Transaction<'_, V>, session: SessionId, row: SessionRow) {
+pub(crate) fn begin_ending(txn: &mut Transaction<'_>, session: SessionId, row: SessionRow) {
     if !row.ending {
         release_name(txn, &row);
         txn.put(key::session(session), &SessionRow { ending: true, ..row });
@@ -45,7 +45,7 @@ pub(crate) fn begin_ending<V: View>(txn: &mut Transaction<'_, V>, session: Sessi
 }
 
 /// Removes a session that holds nothing.
-pub(crate) fn remove<V: View>(txn: &mut Transaction<'_, V>, session: SessionId, row: &SessionRow) {
+pub(crate) fn remove(txn: &mut Transaction<'_>, session: SessionId, row: &SessionRow) {
     if !row.ending {
         release_name(txn, row);
     }
@@ -56,7 +56,7 @@ pub(crate) fn remove<V: View>(txn: &mut Transaction<'_, V>, session: SessionId, 
     txn.system.sessions -= 1;
 }
 
-fn release_name<V: View>(txn: &mut Transaction<'_, V>, row: &SessionRow) {
+fn release_name(txn: &mut Transaction<'_>, row: &SessionRow) {
     if let Some(uid) = row.writer {
         txn.remove(key::writer(uid, &row.client));
     }

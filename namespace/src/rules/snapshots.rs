@@ -43,7 +43,7 @@ pub(crate) enum SnapshotCause {
 }
 
 /// Returns the directory at a place.
-pub(crate) fn find_directory(view: &impl View, caller: AccessContext<'_>, place: &PathRef) -> Outcome<InodeRow> {
+pub(crate) fn find_directory(view: &dyn View, caller: AccessContext<'_>, place: &PathRef) -> Outcome<InodeRow> {
     let (_, row) = resolve::find(view, caller, place)?;
     if row.body != InodeBody::Directory {
         return Err(resolve::not_a_directory(place, resolve::count(place)?, &row).into());
@@ -53,7 +53,7 @@ pub(crate) fn find_directory(view: &impl View, caller: AccessContext<'_>, place:
 
 impl SnapshotDirectory {
     /// Finds a directory whose snapshots the caller manages: its own, or any for the superuser.
-    pub(crate) fn of_owner(view: &impl View, caller: AccessContext<'_>, place: &PathRef) -> Outcome<Self> {
+    pub(crate) fn of_owner(view: &dyn View, caller: AccessContext<'_>, place: &PathRef) -> Outcome<Self> {
         let row = find_directory(view, caller, place)?;
         let place = path::show(place);
         let Some(settings) = view.row(&key::snapshot_settings(row.inode))? else {
@@ -63,12 +63,12 @@ impl SnapshotDirectory {
         Ok(Self { row, settings, place })
     }
 
-    pub(crate) fn save<V: View>(&self, txn: &mut Transaction<'_, V>) {
+    pub(crate) fn save(&self, txn: &mut Transaction<'_>) {
         txn.put(key::snapshot_settings(self.row.inode), &self.settings);
     }
 
     /// Returns a snapshot that the caller may delete or rename.
-    pub(crate) fn changeable(&self, view: &impl View, caller: AccessContext<'_>, name: &str) -> Outcome<SnapshotRow> {
+    pub(crate) fn changeable(&self, view: &dyn View, caller: AccessContext<'_>, name: &str) -> Outcome<SnapshotRow> {
         let Some(row) = named(view, self.row.inode, name)? else {
             return Err(SnapshotError::NotFound { place: self.place.clone(), name: name.to_owned() }.into());
         };
@@ -78,7 +78,7 @@ impl SnapshotDirectory {
         Ok(row)
     }
 
-    fn check_new_name(&self, view: &impl View, name: &str) -> Outcome<()> {
+    fn check_new_name(&self, view: &dyn View, name: &str) -> Outcome<()> {
         check_name(name)?;
         match id_of(view, self.row.inode, name)? {
             Some(_) => Err(SnapshotError::Exists { place: self.place.clone(), name: name.to_owned() }.into()),
@@ -86,9 +86,9 @@ impl SnapshotDirectory {
         }
     }
 
-    pub(crate) fn create<V: View>(
+    pub(crate) fn create(
         &mut self,
-        txn: &mut Transaction<'_, V>,
+        txn: &mut Transaction<'_>,
         name: &str,
         cause: SnapshotCause,
     ) -> Outcome<TreeSnapshot> {
@@ -127,12 +127,7 @@ impl SnapshotDirectory {
         Ok(snapshot)
     }
 
-    pub(crate) fn rename<V: View>(
-        &mut self,
-        txn: &mut Transaction<'_, V>,
-        mut row: SnapshotRow,
-        name: &str,
-    ) -> Outcome<()> {
+    pub(crate) fn rename(&mut self, txn: &mut Transaction<'_>, mut row: SnapshotRow, name: &str) -> Outcome<()> {
         let directory = self.row.inode;
         let id = row.snapshot.id;
         self.check_new_name(&txn.rows, name)?;
@@ -148,7 +143,7 @@ impl SnapshotDirectory {
     }
 
     /// Hides a snapshot and leaves its rows to garbage collection.
-    pub(crate) fn delete<V: View>(&mut self, txn: &mut Transaction<'_, V>, row: SnapshotRow) -> Result<(), ViewError> {
+    pub(crate) fn delete(&mut self, txn: &mut Transaction<'_>, row: SnapshotRow) -> Result<(), ViewError> {
         let directory = self.row.inode;
         let id = row.snapshot.id;
         txn.remove(key::snapshot_name(directory, &row.snapshot.name));
@@ -162,7 +157,7 @@ impl SnapshotDirectory {
         self.set_count(txn, self.settings.count - 1)
     }
 
-    fn set_count<V: View>(&mut self, txn: &mut Transaction<'_, V>, count: u32) -> Result<(), ViewError> {
+    fn set_count(&mut self, txn: &mut Transaction<'_>, count: u32) -> Result<(), ViewError> {
         let change = i64::from(count > 0) - i64::from(self.settings.count > 0);
         self.settings.count = count;
         self.save(txn);
@@ -171,7 +166,7 @@ impl SnapshotDirectory {
 }
 
 /// Splits a path of the form `DIR/.snapshot/NAME/REST` into the snapshot and a place that is relative to its directory.
-pub(crate) fn split_path(view: &impl View, place: &PathRef) -> Outcome<Option<(SnapshotId, PathRef)>> {
+pub(crate) fn split_path(view: &dyn View, place: &PathRef) -> Outcome<Option<(SnapshotId, PathRef)>> {
     let path = resolve::parse(place)?;
     let names: Vec<&[u8]> = path.names().iter().map(Name::as_bytes).collect();
     for (at, pair) in names.windows(2).enumerate().filter(|(_, pair)| pair[0] == SNAPSHOT_DIRECTORY.as_bytes()) {
@@ -191,23 +186,23 @@ fn check_name(name: &str) -> Result<(), SnapshotError> {
     Err(SnapshotError::InvalidName { name: name.chars().take(types::MAX_NAME).collect() })
 }
 
-pub(crate) fn id_of(view: &impl View, directory: InodeId, name: &str) -> Result<Option<SnapshotId>, ViewError> {
+pub(crate) fn id_of(view: &dyn View, directory: InodeId, name: &str) -> Result<Option<SnapshotId>, ViewError> {
     view.row(&key::snapshot_name(directory, name))
 }
 
 /// Returns the snapshot of a name.
-pub(crate) fn named(view: &impl View, directory: InodeId, name: &str) -> Result<Option<SnapshotRow>, ViewError> {
+pub(crate) fn named(view: &dyn View, directory: InodeId, name: &str) -> Result<Option<SnapshotRow>, ViewError> {
     id_of(view, directory, name)?.map(|id| view.require(&key::snapshot(directory, id))).transpose()
 }
 
 /// Returns a snapshot that has not been deleted.
-pub(crate) fn require(view: &impl View, directory: InodeId, id: SnapshotId) -> Outcome<SnapshotRow> {
+pub(crate) fn require(view: &dyn View, directory: InodeId, id: SnapshotId) -> Outcome<SnapshotRow> {
     let row: Option<SnapshotRow> = view.row(&key::snapshot(directory, id))?;
     Ok(row.filter(|row| !row.is_deleted).ok_or(SnapshotError::Deleted)?)
 }
 
 /// Returns the snapshots of a directory that have not been deleted, oldest first.
-pub(crate) fn all(view: &impl View, directory: InodeId) -> Result<Vec<SnapshotRow>, ViewError> {
+pub(crate) fn all(view: &dyn View, directory: InodeId) -> Result<Vec<SnapshotRow>, ViewError> {
     let mut range = key::snapshots(directory);
     let mut found = Vec::new();
     loop {
@@ -224,7 +219,7 @@ pub(crate) fn all(view: &impl View, directory: InodeId) -> Result<Vec<SnapshotRo
 
 /// Returns the newest snapshot of a directory that is older than `bound` and has not been deleted.
 pub(crate) fn newest_before(
-    view: &impl View,
+    view: &dyn View,
     directory: InodeId,
     bound: SnapshotId,
 ) -> Result<Option<SnapshotRow>, ViewError> {

@@ -24,11 +24,7 @@ pub(crate) struct SourceObject {
 }
 
 /// Returns a range of an object, if the object is unchanged since the caller saw it and none of it is being written.
-pub(crate) fn of_object<V: View>(
-    txn: &Transaction<'_, V>,
-    source: &SourceObjectRef,
-    range: (u64, u64),
-) -> Outcome<SourceObject> {
+pub(crate) fn of_object(txn: &Transaction<'_>, source: &SourceObjectRef, range: (u64, u64)) -> Outcome<SourceObject> {
     let bucket = bucket::open(&txn.rows, txn.caller, &source.bucket)?;
     match source.snapshot {
         Some(snapshot) => {
@@ -42,7 +38,7 @@ pub(crate) fn of_object<V: View>(
 }
 
 fn read_object(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     bucket: &BucketRow,
     source: &SourceObjectRef,
@@ -74,7 +70,7 @@ fn read_object(
 
 /// Returns an inode if it is the object at a key or one of its noncurrent versions.
 fn find_object(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     bucket: &BucketRow,
     key: &ObjectKey,
@@ -91,12 +87,12 @@ fn find_object(
 }
 
 /// Opens a snapshot and returns a file in it that the caller may read.
-pub(crate) fn of_snapshot<'a, V: View>(
-    view: &'a V,
+pub(crate) fn of_snapshot<'a>(
+    view: &'a dyn View,
     caller: AccessContext<'_>,
     (directory, snapshot): (InodeId, SnapshotId),
     place: &PathRef,
-) -> Outcome<(SnapshotView<'a, V>, InodeRow)> {
+) -> Outcome<(SnapshotView<'a>, InodeRow)> {
     let view = SnapshotView::open(view, caller, directory, snapshot)?;
     let (_, row) = resolve::find(&view, caller, place)?;
     if !matches!(row.body, InodeBody::File(_)) {
@@ -108,7 +104,7 @@ pub(crate) fn of_snapshot<'a, V: View>(
 }
 
 /// Refuses extents of a snapshot whose block is still being written. Only the last one can be.
-pub(crate) fn check_committed(view: &impl View, extents: &[(u64, ExtentRow)]) -> Outcome<()> {
+pub(crate) fn check_committed(view: &dyn View, extents: &[(u64, ExtentRow)]) -> Outcome<()> {
     let Some((_, ExtentRow { block, .. })) = extents.last() else { return Ok(()) };
     match view.block(*block)?.map(|row| row.state) {
         Some(BlockState::Writing) => Err(Error::BlockOpen { block: *block }.into()),

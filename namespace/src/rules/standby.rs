@@ -5,7 +5,7 @@ use types::InodeId;
 use crate::model::{Rows, SnapshotSettings, Standby, View, ViewError, key};
 
 /// Returns the nearest standby at or above a directory.
-fn nearest(view: &impl View, directory: InodeId) -> Result<Option<(InodeId, Standby)>, ViewError> {
+fn nearest(view: &dyn View, directory: InodeId) -> Result<Option<(InodeId, Standby)>, ViewError> {
     let mut at = directory;
     while let Some(row) = view.directory(at)? {
         if row.protection().allows_snapshots
@@ -19,12 +19,12 @@ fn nearest(view: &impl View, directory: InodeId) -> Result<Option<(InodeId, Stan
 }
 
 /// Returns whether a directory is a standby or lies in one. Its time to live and its lifecycle rules then remove nothing.
-pub(crate) fn contains(view: &impl View, directory: InodeId) -> Result<bool, ViewError> {
+pub(crate) fn contains(view: &dyn View, directory: InodeId) -> Result<bool, ViewError> {
     Ok(nearest(view, directory)?.is_some())
 }
 
 /// Returns whether a round may exceed the quota of a directory. It needs room for two states, and the source may exceed its own quota.
-pub(crate) fn suspends_quota(view: &impl View, directory: InodeId) -> Result<bool, ViewError> {
+pub(crate) fn suspends_quota(view: &dyn View, directory: InodeId) -> Result<bool, ViewError> {
     let suspends = |(top, standby): (InodeId, Standby)| {
         standby.is_receiving && standby.exceeds_quotas && !(top == directory && standby.has_own_quota)
     };

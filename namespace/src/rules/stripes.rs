@@ -6,16 +6,12 @@ use types::{BlockId, StripeId, Timestamp};
 
 use crate::model::margin;
 use crate::model::stripe::{CAUCHY_MATRIX, MAX_COLUMN, MAX_MEMBERS, Stripe, StripeRow, padded};
-use crate::model::{BlockRow, Error, Outcome, Rows, StripeError, View, key};
+use crate::model::{BlockRow, Error, Outcome, Rows, StripeError, key};
 use crate::rules::extents;
 use crate::rules::transaction::Transaction;
 
 /// Removes a stripe and its parity, and returns its members. The parity stays on disk as long as a dead member, and until `earliest`.
-pub(crate) fn dissolve<V: View>(
-    txn: &mut Transaction<'_, V>,
-    id: StripeId,
-    earliest: Timestamp,
-) -> Outcome<Vec<BlockId>> {
+pub(crate) fn dissolve(txn: &mut Transaction<'_>, id: StripeId, earliest: Timestamp) -> Outcome<Vec<BlockId>> {
     let stripe = Stripe::load(&txn.rows, id)?.ok_or(Error::from(StripeError::NotFound(id)))?;
     let due = stripe.members().filter_map(|(_, row)| row.delete_at).fold(earliest, Ord::max);
     let members = stripe.members().map(|(block, _)| *block).collect();
@@ -35,8 +31,8 @@ pub(crate) fn dissolve<V: View>(
 /// Drops the dead members of dissolved stripes, and returns the live ones that are in no new stripe and lack replicas.
 ///
 /// A dead member is deleted when it would have been without the stripe, but not before `earliest`, if that is given.
-pub(crate) fn release<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn release(
+    txn: &mut Transaction<'_>,
     members: Vec<BlockId>,
     earliest: Option<Timestamp>,
 ) -> Outcome<Vec<BlockId>> {

@@ -17,9 +17,9 @@ use crate::rules::access::AccessContext;
 use crate::rules::request_cipher::RequestCipher;
 
 /// The state with the pending writes of one command, and the effects that it leaves for the leader.
-pub(crate) struct Transaction<'a, V> {
+pub(crate) struct Transaction<'a> {
     /// The state, including the writes of this transaction.
-    pub(crate) rows: Overlay<'a, V>,
+    pub(crate) rows: Overlay<'a>,
     pub(crate) system: SystemRow,
     /// The time of the command, never before the time of an earlier command (invariant 8).
     pub(crate) now: Timestamp,
@@ -58,9 +58,9 @@ pub(crate) struct NestedChanges {
     object_changes: Vec<ObjectChange>,
 }
 
-impl<'a, V: View> Transaction<'a, V> {
+impl<'a> Transaction<'a> {
     pub(crate) fn begin(
-        view: &'a V,
+        view: &'a dyn View,
         time: Timestamp,
         session: Option<SessionId>,
         principal: Option<&'a Principal>,
@@ -91,7 +91,7 @@ impl<'a, V: View> Transaction<'a, V> {
 
     /// Begins a transaction at exactly `now`. For a deferred change, that may precede the time of earlier commands.
     pub(crate) fn at(
-        view: &'a V,
+        view: &'a dyn View,
         system: SystemRow,
         now: Timestamp,
         session: Option<SessionId>,

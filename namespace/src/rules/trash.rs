@@ -27,11 +27,11 @@ const TRASH_NAME: &[u8] = b"trash";
 const TRASH_MODE: u32 = 0o700;
 
 /// Returns the trash directory, or `None` if the trash has never been used.
-pub(crate) fn root(view: &impl View) -> Result<Option<InodeId>, ViewError> {
+pub(crate) fn root(view: &dyn View) -> Result<Option<InodeId>, ViewError> {
     Ok(view.entry(InodeId::NONE, TRASH_NAME)?.map(|row| row.inode))
 }
 
-fn ensure_directory<V: View>(txn: &mut Transaction<'_, V>) -> Result<InodeId, ViewError> {
+fn ensure_directory(txn: &mut Transaction<'_>) -> Result<InodeId, ViewError> {
     if let Some(trash_root) = root(&txn.rows)? {
         return Ok(trash_root);
     }
@@ -44,13 +44,13 @@ fn slot_of(trash_root: InodeId, item: TrashId) -> EntryRef {
 }
 
 /// Returns whether a directory is in the trash.
-pub(crate) fn contains(view: &impl View, directory: InodeId) -> Result<bool, ViewError> {
+pub(crate) fn contains(view: &dyn View, directory: InodeId) -> Result<bool, ViewError> {
     let Some(trash_root) = root(view)? else { return Ok(false) };
     resolve::is_within(view, directory, trash_root)
 }
 
 /// Returns whether a file has another name in the tree. Removing this name then loses no data.
-pub(crate) fn has_other_names(view: &impl View, slot: &EntryRef, row: &InodeRow) -> Result<bool, ViewError> {
+pub(crate) fn has_other_names(view: &dyn View, slot: &EntryRef, row: &InodeRow) -> Result<bool, ViewError> {
     if row.links() < 2 || row.body == InodeBody::Directory {
         return Ok(false);
     }
@@ -64,8 +64,8 @@ pub(crate) fn has_other_names(view: &impl View, slot: &EntryRef, row: &InodeRow)
 
 /// Moves an entry to the caller's trash in O(depth), regardless of the size of its subtree. Returns the item and its
 /// expiry time.
-pub(crate) fn put<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn put(
+    txn: &mut Transaction<'_>,
     slot: &EntryRef,
     row: InodeRow,
     retention: Duration,
@@ -76,8 +76,8 @@ pub(crate) fn put<V: View>(
 
 /// Deletes an entry, but lets the superuser restore it for `retention` if it has content. A file that is open, being written
 /// or hard-linked is unlinked as usual.
-pub(crate) fn soft_delete<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn soft_delete(
+    txn: &mut Transaction<'_>,
     place: &PathRef,
     slot: &EntryRef,
     row: InodeRow,
@@ -101,8 +101,8 @@ pub(crate) fn soft_delete<V: View>(
     tree::detach(txn, place, slot, &row, recursive)
 }
 
-fn put_for<V: View>(
-    txn: &mut Transaction<'_, V>,
+fn put_for(
+    txn: &mut Transaction<'_>,
     uid: u32,
     slot: &EntryRef,
     mut row: InodeRow,
@@ -124,7 +124,7 @@ fn put_for<V: View>(
 }
 
 /// Returns the absolute path of a slot, or its name relative to its directory if that path is too long.
-fn original_path(view: &impl View, slot: &EntryRef) -> Result<PathRef, ViewError> {
+fn original_path(view: &dyn View, slot: &EntryRef) -> Result<PathRef, ViewError> {
     let mut names = vec![slot.name.clone()];
     let mut length = slot.name.len() + 1;
     let mut current = slot.directory;
@@ -142,8 +142,8 @@ fn original_path(view: &impl View, slot: &EntryRef) -> Result<PathRef, ViewError
 }
 
 /// Restores an item to `to`, or to its original path. Fails if the destination exists.
-pub(crate) fn restore<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn restore(
+    txn: &mut Transaction<'_>,
     (uid, item): (u32, TrashId),
     to: Option<&PathRef>,
     parents: bool,
@@ -173,12 +173,7 @@ pub(crate) fn restore<V: View>(
 }
 
 /// Permanently deletes one item of a user, or the oldest `limit` items. Returns `true` if another step is needed.
-pub(crate) fn empty<V: View>(
-    txn: &mut Transaction<'_, V>,
-    uid: u32,
-    item: Option<TrashId>,
-    limit: u32,
-) -> Outcome<bool> {
+pub(crate) fn empty(txn: &mut Transaction<'_>, uid: u32, item: Option<TrashId>, limit: u32) -> Outcome<bool> {
     check_owner(txn, uid)?;
     if let Some(item) = item {
         purge(txn, uid, item)?;
@@ -191,7 +186,7 @@ pub(crate) fn empty<V: View>(
 }
 
 /// Permanently deletes at most `limit` expired items. Returns `true` if more have expired.
-pub(crate) fn expire<V: View>(txn: &mut Transaction<'_, V>, limit: u32) -> Outcome<bool> {
+pub(crate) fn expire(txn: &mut Transaction<'_>, limit: u32) -> Outcome<bool> {
     let range = key::trash_due_by(txn.now);
     let page = txn.rows.page(&range, step_limit(limit))?;
     purge_all(txn, &page, key::trash_of_due)?;
@@ -202,8 +197,8 @@ fn step_limit(limit: u32) -> usize {
     limit.clamp(1, MAX_STEP) as usize
 }
 
-fn purge_all<V: View>(
-    txn: &mut Transaction<'_, V>,
+fn purge_all(
+    txn: &mut Transaction<'_>,
     page: &Page,
     item_of: impl Fn(&[u8]) -> Result<(u32, TrashId), ViewError>,
 ) -> Outcome<()> {
@@ -213,14 +208,14 @@ fn purge_all<V: View>(
     })
 }
 
-fn purge<V: View>(txn: &mut Transaction<'_, V>, uid: u32, item: TrashId) -> Outcome<()> {
+fn purge(txn: &mut Transaction<'_>, uid: u32, item: TrashId) -> Outcome<()> {
     let (slot, row, record) = find(txn, uid, item)?;
     tree::detach(txn, &record.from, &slot, &row, true)?;
     remove_record(txn, uid, item, &record);
     Ok(())
 }
 
-fn find<V: View>(txn: &Transaction<'_, V>, uid: u32, item: TrashId) -> Outcome<(EntryRef, InodeRow, TrashRow)> {
+fn find(txn: &Transaction<'_>, uid: u32, item: TrashId) -> Outcome<(EntryRef, InodeRow, TrashRow)> {
     let Some(record) = txn.rows.row::<TrashRow>(&key::trash_item(uid, item))? else {
         return Err(Error::NoSuchTrash { uid, item }.into());
     };
@@ -229,20 +224,20 @@ fn find<V: View>(txn: &Transaction<'_, V>, uid: u32, item: TrashId) -> Outcome<(
 }
 
 /// Returns the entry and inode of an item.
-pub(crate) fn entry_of(view: &impl View, item: TrashId) -> Result<(EntryRef, InodeRow), ViewError> {
+pub(crate) fn entry_of(view: &dyn View, item: TrashId) -> Result<(EntryRef, InodeRow), ViewError> {
     let missing = || ViewError::Row { key: item.to_string(), reason: "it is not in the trash".to_owned() };
     let slot = slot_of(root(view)?.ok_or_else(missing)?, item);
     let row = view.entry(slot.directory, &slot.name)?.ok_or_else(missing)?;
     Ok((slot, row))
 }
 
-fn remove_record<V: View>(txn: &mut Transaction<'_, V>, uid: u32, item: TrashId, record: &TrashRow) {
+fn remove_record(txn: &mut Transaction<'_>, uid: u32, item: TrashId, record: &TrashRow) {
     txn.remove(key::trash_item(uid, item));
     txn.remove(key::trash_due(record.due, uid, item));
 }
 
 /// Fails unless the caller may access the trash of `uid` (invariant 4).
-fn check_owner<V: View>(txn: &Transaction<'_, V>, uid: u32) -> Result<(), Error> {
+fn check_owner(txn: &Transaction<'_>, uid: u32) -> Result<(), Error> {
     if uid != SOFT_DELETED_UID && txn.caller.uid() == uid {
         Ok(())
     } else {

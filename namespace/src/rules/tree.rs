@@ -25,7 +25,7 @@ pub(crate) const fn parent((uid, gid): (u32, u32)) -> OwnerAndMode {
 /// Returns the ownership that HDFS gives to a missing parent in `directory`: the permissions of the directory that is
 /// being created, or for the parents of a file those of `directory`.
 fn hdfs_parent(
-    view: &impl View,
+    view: &dyn View,
     directory: InodeId,
     (uid, gid): (u32, u32),
     new_directory: Option<OwnerAndMode>,
@@ -39,8 +39,8 @@ fn hdfs_parent(
 }
 
 /// Creates a directory in an empty slot.
-pub(crate) fn add_directory<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn add_directory(
+    txn: &mut Transaction<'_>,
     slot: &EntryRef,
     ownership: OwnerAndMode,
 ) -> Result<InodeRow, ViewError> {
@@ -71,8 +71,8 @@ pub(crate) fn add_directory<V: View>(
 
 /// Resolves a path to a slot, and creates missing parents with the caller's permissions. `new_directory` is the
 /// ownership of the directory that the slot is for, if it is for one.
-pub(crate) fn slot_with_parents<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn slot_with_parents(
+    txn: &mut Transaction<'_>,
     place: &PathRef,
     owner: (u32, u32),
     new_directory: Option<OwnerAndMode>,
@@ -104,8 +104,8 @@ pub(crate) fn slot_with_parents<V: View>(
 
 /// Links a new file at its destination, replacing an existing file if requested. As with rename(2), replacing needs
 /// write permission on the directory, not on the file.
-pub(crate) fn place_file<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn place_file(
+    txn: &mut Transaction<'_>,
     destination: &FileDestination,
     row: &mut InodeRow,
 ) -> Outcome<EntryRef> {
@@ -121,8 +121,8 @@ pub(crate) fn place_file<V: View>(
 }
 
 /// Links a new file into a slot, replacing an existing file if `overwrite` is set. `place` is the path for errors.
-pub(crate) fn place_in_slot<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn place_in_slot(
+    txn: &mut Transaction<'_>,
     place: &PathRef,
     overwrite: bool,
     slot: &EntryRef,
@@ -154,11 +154,7 @@ pub(crate) fn place_in_slot<V: View>(
 }
 
 /// Links a new non-directory inode at a path, which must not exist.
-pub(crate) fn add_non_directory<V: View>(
-    txn: &mut Transaction<'_, V>,
-    place: &PathRef,
-    row: &mut InodeRow,
-) -> Outcome<()> {
+pub(crate) fn add_non_directory(txn: &mut Transaction<'_>, place: &PathRef, row: &mut InodeRow) -> Outcome<()> {
     let slot = empty_slot(txn, place)?;
     txn.caller.inherit(&txn.rows, slot.directory, row)?;
     txn.put_entry(slot.directory, &slot.name, row);
@@ -168,7 +164,7 @@ pub(crate) fn add_non_directory<V: View>(
 }
 
 /// Creates a hard link. The counting directory of the inode does not change.
-pub(crate) fn add_name<V: View>(txn: &mut Transaction<'_, V>, from: &PathRef, to: &PathRef) -> Outcome<InodeRow> {
+pub(crate) fn add_name(txn: &mut Transaction<'_>, from: &PathRef, to: &PathRef) -> Outcome<InodeRow> {
     let (slot, mut row) = resolve::find(&txn.rows, txn.caller, from)?;
     if row.body == InodeBody::Directory {
         return Err(Error::LinkDirectory { place: path::show(from) }.into());
@@ -183,7 +179,7 @@ pub(crate) fn add_name<V: View>(txn: &mut Transaction<'_, V>, from: &PathRef, to
 }
 
 /// Resolves a path that must not exist, and checks that the caller may create it.
-fn empty_slot<V: View>(txn: &Transaction<'_, V>, place: &PathRef) -> Outcome<EntryRef> {
+fn empty_slot(txn: &Transaction<'_>, place: &PathRef) -> Outcome<EntryRef> {
     let slot = resolve::slot(&txn.rows, txn.caller, place)?;
     if txn.rows.entry(slot.directory, &slot.name)?.is_some() {
         return Err(Error::Exists { place: path::show(place) }.into());
@@ -193,24 +189,19 @@ fn empty_slot<V: View>(txn: &Transaction<'_, V>, place: &PathRef) -> Outcome<Ent
 }
 
 /// Fails unless the caller may create an entry in a slot.
-pub(crate) fn check_add<V: View>(txn: &Transaction<'_, V>, place: &PathRef, slot: &EntryRef) -> Outcome<()> {
+pub(crate) fn check_add(txn: &Transaction<'_>, place: &PathRef, slot: &EntryRef) -> Outcome<()> {
     txn.caller.check_add(&txn.rows, slot.directory, || resolve::show_parent(place, slot))
 }
 
 /// Fails unless the caller may remove the entry in a slot.
-pub(crate) fn check_remove<V: View>(
-    txn: &Transaction<'_, V>,
-    place: &PathRef,
-    slot: &EntryRef,
-    row: &InodeRow,
-) -> Outcome<()> {
+pub(crate) fn check_remove(txn: &Transaction<'_>, place: &PathRef, slot: &EntryRef, row: &InodeRow) -> Outcome<()> {
     let parent_path = || resolve::show_parent(place, slot);
     let display_path = || path::show(place);
     txn.caller.check_remove(&txn.rows, slot.directory, row, parent_path, display_path)
 }
 
 /// Fails if another session is writing or recovering the file. As in HDFS, the file of a named writer can be replaced.
-fn check_not_written_by_another<V: View>(txn: &Transaction<'_, V>, place: &PathRef, row: &InodeRow) -> Outcome<()> {
+fn check_not_written_by_another(txn: &Transaction<'_>, place: &PathRef, row: &InodeRow) -> Outcome<()> {
     let is_writing = matches!(&row.body, InodeBody::File(file) if file.writing);
     let lease = if is_writing { txn.rows.lease(row.inode)? } else { None };
     match lease {
@@ -226,8 +217,8 @@ fn check_not_written_by_another<V: View>(txn: &Transaction<'_, V>, place: &PathR
 }
 
 /// Removes an entry from the tree in O(depth). A subtree is left to garbage collection.
-pub(crate) fn detach<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn detach(
+    txn: &mut Transaction<'_>,
     place: &PathRef,
     slot: &EntryRef,
     row: &InodeRow,
@@ -258,12 +249,7 @@ pub(crate) fn detach<V: View>(
 }
 
 /// Moves an entry in O(depth). The rows of its subtree do not change.
-pub(crate) fn rename<V: View>(
-    txn: &mut Transaction<'_, V>,
-    from: &PathRef,
-    to: &PathRef,
-    overwrite: bool,
-) -> Outcome<()> {
+pub(crate) fn rename(txn: &mut Transaction<'_>, from: &PathRef, to: &PathRef, overwrite: bool) -> Outcome<()> {
     let (source_slot, mut row) = resolve::find(&txn.rows, txn.caller, from)?;
     let target_slot = resolve::slot(&txn.rows, txn.caller, to)?;
     if source_slot.is_root() || target_slot.is_root() {
@@ -308,8 +294,8 @@ pub(crate) fn rename<V: View>(
 }
 
 /// Moves an entry to an empty slot in O(depth), without any checks.
-pub(crate) fn relocate<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn relocate(
+    txn: &mut Transaction<'_>,
     row: &mut InodeRow,
     from: &EntryRef,
     to: &EntryRef,
@@ -321,7 +307,7 @@ pub(crate) fn relocate<V: View>(
 }
 
 /// Atomically swaps two entries.
-pub(crate) fn exchange<V: View>(txn: &mut Transaction<'_, V>, first: &PathRef, second: &PathRef) -> Outcome<()> {
+pub(crate) fn exchange(txn: &mut Transaction<'_>, first: &PathRef, second: &PathRef) -> Outcome<()> {
     let (first_slot, mut first_row) = resolve::find(&txn.rows, txn.caller, first)?;
     let (second_slot, mut second_row) = resolve::find(&txn.rows, txn.caller, second)?;
     if first_slot.is_root() || second_slot.is_root() {
@@ -362,7 +348,7 @@ pub(crate) fn exchange<V: View>(txn: &mut Transaction<'_, V>, first: &PathRef, s
 
 /// Fails if `row` is a directory that the caller cannot write. Moving it to another parent changes its `..`, which
 /// HDFS does not have.
-pub(crate) fn check_reparent<V: View>(txn: &Transaction<'_, V>, place: &PathRef, row: &InodeRow) -> Outcome<()> {
+pub(crate) fn check_reparent(txn: &Transaction<'_>, place: &PathRef, row: &InodeRow) -> Outcome<()> {
     if row.body == InodeBody::Directory && !txn.caller.has_hadoop_permissions() {
         txn.caller.check(row, Right::Write, || path::show(place))?;
     }
@@ -371,8 +357,8 @@ pub(crate) fn check_reparent<V: View>(txn: &Transaction<'_, V>, place: &PathRef,
 
 /// Writes the new entry and back link of a moved inode. Returns the usage that the caller must move between the
 /// directories.
-fn write_moved_entry<V: View>(
-    txn: &mut Transaction<'_, V>,
+fn write_moved_entry(
+    txn: &mut Transaction<'_>,
     row: &mut InodeRow,
     from: &EntryRef,
     to: &EntryRef,
@@ -396,8 +382,8 @@ fn write_moved_entry<V: View>(
 
 /// Removes the target of a rename. A directory can only replace an empty directory, and a non-directory only a
 /// non-directory.
-fn remove_rename_target<V: View>(
-    txn: &mut Transaction<'_, V>,
+fn remove_rename_target(
+    txn: &mut Transaction<'_>,
     to: &PathRef,
     slot: &EntryRef,
     target: &InodeRow,
@@ -425,7 +411,7 @@ pub(crate) struct NewFileSpec {
     pub(crate) data: FileData,
 }
 
-pub(crate) fn new_file<V: View>(txn: &mut Transaction<'_, V>, spec: NewFileSpec) -> Outcome<InodeRow> {
+pub(crate) fn new_file(txn: &mut Transaction<'_>, spec: NewFileSpec) -> Outcome<InodeRow> {
     check_mode(spec.ownership.mode)?;
     check_replication(spec.layout.replication)?;
     classes::check(&txn.rows, spec.layout.class)?;

@@ -35,7 +35,7 @@ pub struct TtlScanStep {
 impl TtlWalk {
     /// Scans about `budget` more entries. A file that is missed because of concurrent changes is found by the next
     /// walk.
-    pub fn step(&mut self, view: &impl View, now: Timestamp, budget: usize) -> Result<TtlScanStep, ViewError> {
+    pub fn step(&mut self, view: &dyn View, now: Timestamp, budget: usize) -> Result<TtlScanStep, ViewError> {
         let mut step = TtlScanStep::default();
         let mut budget = budget.max(1);
         while budget > 0 {
@@ -53,7 +53,7 @@ impl TtlWalk {
         Ok(step)
     }
 
-    fn next_ttl_directory(&mut self, view: &impl View) -> Result<bool, ViewError> {
+    fn next_ttl_directory(&mut self, view: &dyn View) -> Result<bool, ViewError> {
         let mut range = key::ttl_directories();
         if let Some(ttl_root) = self.ttl_root {
             range = range.after(key::ttl_directory(ttl_root));
@@ -75,7 +75,7 @@ impl TtlWalk {
     /// Scans one page of a directory, and returns the number of entries in it.
     fn scan_page(
         &mut self,
-        view: &impl View,
+        view: &dyn View,
         (directory, after): (InodeId, Vec<u8>),
         now: Timestamp,
         limit: usize,
@@ -122,7 +122,7 @@ fn is_expired(row: &InodeRow, ttl: Duration, now: Timestamp) -> bool {
 }
 
 /// Returns the nearest directory with a TTL at or above `directory`, and that TTL. Returns `None` outside the tree.
-pub(crate) fn nearest(view: &impl View, directory: InodeId) -> Result<Option<(InodeId, Duration)>, ViewError> {
+pub(crate) fn nearest(view: &dyn View, directory: InodeId) -> Result<Option<(InodeId, Duration)>, ViewError> {
     let mut current = directory;
     while let Some(row) = view.directory(current)? {
         if let Some(ttl) = row.ttl() {
@@ -134,7 +134,7 @@ pub(crate) fn nearest(view: &impl View, directory: InodeId) -> Result<Option<(In
 }
 
 /// Removes a file if it is still under the same name and still expired, and prunes empty implicit directories.
-pub(crate) fn remove<V: View>(txn: &mut Transaction<'_, V>, expired: &ExpiredFile) -> Outcome<()> {
+pub(crate) fn remove(txn: &mut Transaction<'_>, expired: &ExpiredFile) -> Outcome<()> {
     let slot = EntryRef { directory: expired.directory, name: expired.name.clone() };
     let Some(row) = txn.rows.entry(slot.directory, &slot.name)?.filter(|row| row.inode == expired.inode) else {
         return Ok(());

@@ -28,7 +28,7 @@ const PAGE: usize = 1000;
 
 /// Returns an upload with its bucket and key. Fails if it does not exist or the caller cannot reach the bucket.
 pub(crate) fn find(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     name: &UploadName,
 ) -> Outcome<(BucketRow, ObjectKey, UploadRow)> {
@@ -41,7 +41,7 @@ pub(crate) fn find(
 
 /// Fails unless the caller may put an object at the key, as far as that can be checked beforehand.
 pub(crate) fn check_put(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     bucket: &BucketRow,
     key: &ObjectKey,
@@ -61,7 +61,7 @@ pub(crate) fn check_put(
 
 /// Fails unless the caller created the upload, owns the bucket, or is a superuser.
 pub(crate) fn check_manage(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     bucket: &BucketRow,
     key: &ObjectKey,
@@ -76,7 +76,7 @@ pub(crate) fn check_manage(
 
 /// Like [`check_manage`], but also admits callers who may put an object at the key.
 pub(crate) fn check_list_parts(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     bucket: &BucketRow,
     key: &ObjectKey,
@@ -89,7 +89,7 @@ pub(crate) fn check_list_parts(
 }
 
 /// Refuses the state after a new part if the parts of the bucket do not fit into a quota at or above it.
-pub(crate) fn check_quota<V: View>(txn: &Transaction<'_, V>, bucket: InodeId) -> Outcome<()> {
+pub(crate) fn check_quota(txn: &Transaction<'_>, bucket: InodeId) -> Outcome<()> {
     if txn.level() < PARTS_IN_QUOTA {
         return Ok(());
     }
@@ -109,7 +109,7 @@ pub(crate) fn check_quota<V: View>(txn: &Transaction<'_, V>, bucket: InodeId) ->
     Ok(())
 }
 
-fn raw_bytes_of_bucket(view: &impl View, bucket: InodeId) -> Result<u64, ViewError> {
+fn raw_bytes_of_bucket(view: &dyn View, bucket: InodeId) -> Result<u64, ViewError> {
     let mut total: u64 = 0;
     for (row_key, _) in view.page(&key::uploads(bucket, b""), usize::MAX)? {
         let (_, _, id) = key::upload_of(&row_key)?;
@@ -119,7 +119,7 @@ fn raw_bytes_of_bucket(view: &impl View, bucket: InodeId) -> Result<u64, ViewErr
 }
 
 /// Returns the bytes of the parts in a range of keys, with all replicas.
-pub(crate) fn raw_bytes(view: &impl View, mut parts: key::KeyRange) -> Result<u64, ViewError> {
+pub(crate) fn raw_bytes(view: &dyn View, mut parts: key::KeyRange) -> Result<u64, ViewError> {
     let mut total: u64 = 0;
     loop {
         let mut page = view.page(&parts, PAGE)?;
@@ -136,7 +136,7 @@ pub(crate) fn raw_bytes(view: &impl View, mut parts: key::KeyRange) -> Result<u6
 }
 
 /// Removes an upload, and turns its remaining parts into garbage.
-pub(crate) fn end<V: View>(txn: &mut Transaction<'_, V>, row_key: Vec<u8>, id: InodeId) -> Result<(), ViewError> {
+pub(crate) fn end(txn: &mut Transaction<'_>, row_key: Vec<u8>, id: InodeId) -> Result<(), ViewError> {
     for (part_key, value) in txn.rows.page(&key::parts(id), usize::from(MAX_PARTS))? {
         let part: PartRow = codec::decode(&part_key, &value)?;
         txn.remove(part_key);
@@ -147,14 +147,14 @@ pub(crate) fn end<V: View>(txn: &mut Transaction<'_, V>, row_key: Vec<u8>, id: I
 }
 
 /// Leaves the extents of a part to garbage collection. It was never visible, so its replicas get no grace period.
-pub(crate) fn free<V: View>(txn: &mut Transaction<'_, V>, part: &PartRow) {
+pub(crate) fn free(txn: &mut Transaction<'_>, part: &PartRow) {
     if part.extents > 0 {
         garbage::add_garbage(txn, part.inode, GarbageRow::file(true));
     }
 }
 
 /// Returns the extents of a range of a file, for [`share`].
-pub(crate) fn extents_to_share(view: &impl View, from: InodeId, range: (u64, u64)) -> Outcome<Vec<(u64, ExtentRow)>> {
+pub(crate) fn extents_to_share(view: &dyn View, from: InodeId, range: (u64, u64)) -> Outcome<Vec<(u64, ExtentRow)>> {
     let shared_extents = extents::within(view, from, range, MAX_OBJECT_EXTENTS + 1)?;
     if shared_extents.len() > MAX_OBJECT_EXTENTS {
         return Err(Error::TooManyExtents { inode: from, limit: MAX_OBJECT_EXTENTS as u32 }.into());
@@ -163,8 +163,8 @@ pub(crate) fn extents_to_share(view: &impl View, from: InodeId, range: (u64, u64
 }
 
 /// Adds extents of another file to `to`, moved down by `start`. Returns their number.
-pub(crate) fn share<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn share(
+    txn: &mut Transaction<'_>,
     shared_extents: Vec<(u64, ExtentRow)>,
     start: u64,
     to: InodeId,
@@ -179,8 +179,8 @@ pub(crate) fn share<V: View>(
 }
 
 /// Stores the part list of an object in attributes of its inode.
-pub(crate) fn put_part_list<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn put_part_list(
+    txn: &mut Transaction<'_>,
     row: &mut InodeRow,
     list: &[u8],
     key: &ObjectKey,
@@ -200,8 +200,8 @@ pub(crate) fn put_part_list<V: View>(
 }
 
 /// Stores a part list in the form that [`part_list`] returns.
-pub(crate) fn put_part_chunks<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn put_part_chunks(
+    txn: &mut Transaction<'_>,
     row: &mut InodeRow,
     chunks: impl IntoIterator<Item = StoredValue>,
 ) {
@@ -211,7 +211,7 @@ pub(crate) fn put_part_chunks<V: View>(
 }
 
 /// Returns the chunks of the part list of an object, or none if it was not a multipart upload.
-pub(crate) fn part_list(view: &impl View, row: &InodeRow) -> Result<Vec<StoredValue>, ViewError> {
+pub(crate) fn part_list(view: &dyn View, row: &InodeRow) -> Result<Vec<StoredValue>, ViewError> {
     let mut list = Vec::new();
     for index in 0..MAX_PART_LIST.div_ceil(MAX_XATTR_VALUE) {
         match xattr::stored_value(view, row, format!("{PART_LIST}{index}").as_bytes())? {

@@ -38,7 +38,7 @@ pub(crate) fn check_subject(subject: &Subject) -> Result<(), Error> {
 }
 
 /// Adds or replaces a user, and updates the indexes. A refusal writes nothing.
-pub(crate) fn store<V: View>(txn: &mut Transaction<'_, V>, name: &str, row: &UserRow) -> Outcome<()> {
+pub(crate) fn store(txn: &mut Transaction<'_>, name: &str, row: &UserRow) -> Outcome<()> {
     let previous: Option<UserRow> = txn.rows.row(&key::user(name))?;
     if previous.as_ref() == Some(row) {
         return Ok(());
@@ -56,7 +56,7 @@ pub(crate) fn store<V: View>(txn: &mut Transaction<'_, V>, name: &str, row: &Use
 }
 
 /// Removes a user that has no access keys, and its index rows.
-pub(crate) fn remove<V: View>(txn: &mut Transaction<'_, V>, name: &str, row: &UserRow) -> Result<(), ViewError> {
+pub(crate) fn remove(txn: &mut Transaction<'_>, name: &str, row: &UserRow) -> Result<(), ViewError> {
     txn.remove(key::user(name));
     if txn.level() < ClusterLevel::SIGN_ON {
         return Ok(());
@@ -67,18 +67,18 @@ pub(crate) fn remove<V: View>(txn: &mut Transaction<'_, V>, name: &str, row: &Us
 }
 
 /// Indexes the users of a cluster that has just reached level 4.
-pub(crate) fn index_all<V: View>(txn: &mut Transaction<'_, V>) -> Result<(), ViewError> {
+pub(crate) fn index_all(txn: &mut Transaction<'_>) -> Result<(), ViewError> {
     page(&txn.rows, "", MAX_UNINDEXED_USERS)?.iter().try_for_each(|(name, row)| index(txn, name, row))
 }
 
-fn index<V: View>(txn: &mut Transaction<'_, V>, name: &str, row: &UserRow) -> Result<(), ViewError> {
+fn index(txn: &mut Transaction<'_>, name: &str, row: &UserRow) -> Result<(), ViewError> {
     txn.put(key::uid(row.principal.uid), &name);
     row.subjects().iter().for_each(|subject| txn.put(key::subject(subject), &name));
     account_ids::update_counters(txn, |counters| counters.users += 1)
 }
 
 /// Fails if storing the user would exceed a limit, or duplicate the uid or a subject of another user.
-fn check(view: &impl View, name: &str, row: &UserRow, is_new: bool, is_indexed: bool) -> Outcome<()> {
+fn check(view: &dyn View, name: &str, row: &UserRow, is_new: bool, is_indexed: bool) -> Outcome<()> {
     let invalid = |reason| Err(Error::BadUser { name: name.to_owned(), reason }.into());
     if row.principal.groups.len() > MAX_USER_GROUPS {
         return invalid(format!("a user is in at most {MAX_USER_GROUPS} groups"));
@@ -114,14 +114,14 @@ fn check(view: &impl View, name: &str, row: &UserRow, is_new: bool, is_indexed: 
 }
 
 /// Returns the user that a subject signs in as.
-pub(crate) fn of_subject(view: &impl View, subject: &Subject) -> Result<Option<(String, UserRow)>, ViewError> {
+pub(crate) fn of_subject(view: &dyn View, subject: &Subject) -> Result<Option<(String, UserRow)>, ViewError> {
     let Some(name) = view.row::<String>(&key::subject(subject))? else { return Ok(None) };
     let row = view.require(&key::user(&name))?;
     Ok(Some((name, row)))
 }
 
 /// Returns a user that is to be imported, if it exists. Fails if the name is invalid, or if the user has another uid.
-pub(crate) fn find_with_uid(view: &impl View, name: &str, uid: u32) -> Outcome<Option<UserRow>> {
+pub(crate) fn find_with_uid(view: &dyn View, name: &str, uid: u32) -> Outcome<Option<UserRow>> {
     check_name(name)?;
     match view.row::<UserRow>(&key::user(name))? {
         Some(row) if row.principal.uid != uid => {
@@ -132,7 +132,7 @@ pub(crate) fn find_with_uid(view: &impl View, name: &str, uid: u32) -> Outcome<O
     }
 }
 
-pub(crate) fn page(view: &impl View, after: &str, limit: usize) -> Result<Vec<(String, UserRow)>, ViewError> {
+pub(crate) fn page(view: &dyn View, after: &str, limit: usize) -> Result<Vec<(String, UserRow)>, ViewError> {
     let mut range = key::users();
     if !after.is_empty() {
         range = range.after(key::user(after));
@@ -142,7 +142,7 @@ pub(crate) fn page(view: &impl View, after: &str, limit: usize) -> Result<Vec<(S
 }
 
 /// Returns a user. Fails with `NotFound` if it does not exist.
-pub(crate) fn require(view: &impl View, name: &str) -> Result<UserRow, QueryError> {
+pub(crate) fn require(view: &dyn View, name: &str) -> Result<UserRow, QueryError> {
     let row = view.row(&key::user(name))?;
     Ok(row.ok_or_else(|| Error::NotFound { place: format!("user {name}") })?)
 }

@@ -26,7 +26,7 @@ use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::key_end::KeyEnd;
 
 /// Returns the versioning state of a bucket, if it was ever configured.
-pub(crate) fn versioning(view: &impl View, bucket: InodeId) -> Result<Option<Versioning>, ViewError> {
+pub(crate) fn versioning(view: &dyn View, bucket: InodeId) -> Result<Option<Versioning>, ViewError> {
     Ok(view.directory(bucket)?.and_then(|row| row.protection().versioning))
 }
 
@@ -51,7 +51,7 @@ pub(crate) struct KeyVersions {
 
 impl KeyVersions {
     pub(crate) fn load(
-        view: &impl View,
+        view: &dyn View,
         caller: AccessContext<'_>,
         bucket: &BucketRow,
         key: &ObjectKey,
@@ -62,7 +62,7 @@ impl KeyVersions {
 
     /// Loads a key of a bucket that has never had versioning.
     pub(crate) fn without_history(
-        view: &impl View,
+        view: &dyn View,
         caller: AccessContext<'_>,
         bucket: &BucketRow,
         key: &ObjectKey,
@@ -76,7 +76,7 @@ impl KeyVersions {
     }
 
     /// Returns the current file, or else the newest row.
-    pub(crate) fn latest(&self, view: &impl View) -> Result<Option<StoredVersion>, ViewError> {
+    pub(crate) fn latest(&self, view: &dyn View) -> Result<Option<StoredVersion>, ViewError> {
         match &self.current {
             Some((slot, row)) => {
                 let version = describe(view, row, id_of(row), true)?;
@@ -86,7 +86,7 @@ impl KeyVersions {
         }
     }
 
-    pub(crate) fn find(&self, view: &impl View, id: VersionId) -> Result<Option<StoredVersion>, ViewError> {
+    pub(crate) fn find(&self, view: &dyn View, id: VersionId) -> Result<Option<StoredVersion>, ViewError> {
         let own_id = |row: &InodeRow| row.version.as_ref().map(|version| version.id);
         if self.current.as_ref().is_some_and(|(_, row)| id_of(row) == id || own_id(row) == Some(id)) {
             return self.latest(view);
@@ -98,14 +98,14 @@ impl KeyVersions {
     }
 
     /// Returns the newest noncurrent versions and markers.
-    pub(crate) fn history(&self, view: &impl View, limit: usize) -> Result<Vec<(VersionId, VersionRow)>, ViewError> {
+    pub(crate) fn history(&self, view: &dyn View, limit: usize) -> Result<Vec<(VersionId, VersionRow)>, ViewError> {
         let page = view.page(&key::versions(self.bucket, &self.key), limit)?;
         page.iter().filter_map(|(key, value)| history_row(key, value).transpose()).collect()
     }
 
     fn stored(
         &self,
-        view: &impl View,
+        view: &dyn View,
         id: VersionId,
         row: VersionRow,
         is_latest: bool,
@@ -121,7 +121,7 @@ fn history_row(key: &[u8], value: &[u8]) -> Result<Option<(VersionId, VersionRow
 }
 
 fn from_history(
-    view: &impl View,
+    view: &dyn View,
     bucket: InodeId,
     (id, history): (VersionId, VersionRow),
     listed_id: VersionId,
@@ -149,7 +149,7 @@ fn id_of(row: &InodeRow) -> VersionId {
     row.version.as_ref().filter(|version| !version.is_null).map_or(VersionId::NULL, |version| version.id)
 }
 
-fn describe(view: &impl View, row: &InodeRow, id: VersionId, is_latest: bool) -> Result<ObjectVersion, ViewError> {
+fn describe(view: &dyn View, row: &InodeRow, id: VersionId, is_latest: bool) -> Result<ObjectVersion, ViewError> {
     let lock = row.version.as_ref().map(|version| version.lock).unwrap_or_default();
     let modified = row.attributes(view.directory_of(row)?.as_ref()).mtime;
     Ok(ObjectVersion { id, is_marker: false, is_latest, lock, modified, uid: row.uid })
@@ -157,7 +157,7 @@ fn describe(view: &impl View, row: &InodeRow, id: VersionId, is_latest: bool) ->
 
 /// Checks that the caller is the owner of a bucket or the superuser.
 pub(crate) fn check_bucket_owner(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     bucket: InodeId,
     name: &str,
@@ -169,7 +169,7 @@ pub(crate) fn check_bucket_owner(
 /// Restricts a noncurrent version to its owner and the bucket's owner, since the directories that protected it may be
 /// gone.
 pub(crate) fn check_access(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     found: &StoredVersion,
     bucket: InodeId,
@@ -183,7 +183,7 @@ pub(crate) fn check_access(
 
 /// Refuses the permanent deletion of a version unless the caller owns it or the bucket, and may also delete its key.
 pub(crate) fn check_purge(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     found: &StoredVersion,
     bucket: &BucketRow,

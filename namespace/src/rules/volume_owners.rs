@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use types::NodeId;
 
-use crate::model::{NodeRow, Overlay, RowWrite, Rows, View, ViewError, codec, key, rows};
+use crate::model::{NodeRow, Overlay, RowWrite, Rows, ViewError, codec, key, rows};
 use crate::rules::transaction::Transaction;
 
 /// Returns the rows for the volumes of a datanode.
@@ -15,7 +15,7 @@ pub(crate) fn rows_of(node: &NodeRow) -> impl Iterator<Item = RowWrite> {
 }
 
 /// Adds the changes that follow from the rows of datanodes in an overlay.
-pub(super) fn follow_writes<V: View>(rows: &mut Overlay<'_, V>) -> Result<(), ViewError> {
+pub(super) fn follow_writes(rows: &mut Overlay<'_>) -> Result<(), ViewError> {
     let mut removed = Vec::new();
     let mut added = Vec::new();
     for (key, value) in rows.writes_of(b'N') {
@@ -31,7 +31,7 @@ pub(super) fn follow_writes<V: View>(rows: &mut Overlay<'_, V>) -> Result<(), Vi
 }
 
 /// Returns the datanodes that have the id or a volume of `node`, by id. Without the rows of the owners, it returns all datanodes.
-pub(crate) fn related_nodes<V: View>(txn: &Transaction<'_, V>, node: &NodeRow) -> Result<Vec<NodeRow>, ViewError> {
+pub(crate) fn related_nodes(txn: &Transaction<'_>, node: &NodeRow) -> Result<Vec<NodeRow>, ViewError> {
     if txn.system.replica_index.is_none() {
         return rows::nodes(&txn.rows);
     }

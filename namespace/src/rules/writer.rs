@@ -7,7 +7,7 @@ use types::{BlockId, BlockOffset, ByteSize, GenStamp, InodeId, SessionId};
 use crate::model::limits::{MAX_FILE, MAX_REPLICATION};
 use crate::model::{
     BlockDone, BlockLocation, BlockRow, BlockState, DeletedReplica, Effect, Error, ExtentRow, FileBody, FileData,
-    InodeRow, LeaseRow, NewBlock, ObservedLeaseHolder, Outcome, PathRef, Rows, UnderReplicatedBlock, UsageChange, View,
+    InodeRow, LeaseRow, NewBlock, ObservedLeaseHolder, Outcome, PathRef, Rows, UnderReplicatedBlock, UsageChange,
     ViewError, key, path, rows,
 };
 use crate::rules::home::InodeLocation;
@@ -31,7 +31,7 @@ impl FileUnderLease {
     }
 
     /// Loads a file whose lease the requesting session holds. Fails with `LeaseLost` otherwise.
-    pub(crate) fn of_session<V: View>(txn: &Transaction<'_, V>, inode: InodeId) -> Outcome<Self> {
+    pub(crate) fn of_session(txn: &Transaction<'_>, inode: InodeId) -> Outcome<Self> {
         let session = txn.require_session()?;
         match txn.rows.lease(inode)? {
             Some(lease) if lease.session == session => Ok(Self::load(txn, inode, lease)?),
@@ -40,7 +40,7 @@ impl FileUnderLease {
     }
 
     /// Loads the file of a lost writer, and the row of the block that is being recovered.
-    pub(crate) fn of_recovery<V: View>(txn: &Transaction<'_, V>, block: BlockId) -> Outcome<(Self, BlockRow)> {
+    pub(crate) fn of_recovery(txn: &Transaction<'_>, block: BlockId) -> Outcome<(Self, BlockRow)> {
         let lease = txn.rows.lease(block.inode())?.filter(LeaseRow::is_recovering);
         let lease = lease.ok_or(Error::LeaseLost { inode: block.inode() })?;
         let leased_file = Self::load(txn, block.inode(), lease)?;
@@ -49,7 +49,7 @@ impl FileUnderLease {
     }
 
     /// Loads the file of a lease that the caller has already read.
-    pub(crate) fn load<V: View>(txn: &Transaction<'_, V>, inode: InodeId, lease: LeaseRow) -> Result<Self, ViewError> {
+    pub(crate) fn load(txn: &Transaction<'_>, inode: InodeId, lease: LeaseRow) -> Result<Self, ViewError> {
         let (home, row) = InodeLocation::require(&txn.rows, inode)?;
         let accounted_usage = UsageChange::file(row.require_file()?);
         Ok(Self { row, lease, home, accounted_usage })
@@ -70,7 +70,7 @@ impl FileUnderLease {
 
     /// Stores the file and updates the usage of its ancestors. Stores the lease too, or removes it if the file is
     /// closed.
-    pub(crate) fn save<V: View>(self, txn: &mut Transaction<'_, V>) -> Result<(), ViewError> {
+    pub(crate) fn save(self, txn: &mut Transaction<'_>) -> Result<(), ViewError> {
         let file = self.row.require_file()?;
         if file.writing {
             txn.put_lease(self.inode(), &self.lease);
@@ -86,11 +86,7 @@ impl FileUnderLease {
     }
 
     /// Allocates the next block for these targets.
-    pub(crate) fn begin_block<V: View>(
-        &mut self,
-        txn: &mut Transaction<'_, V>,
-        targets: &[BlockLocation],
-    ) -> Outcome<NewBlock> {
+    pub(crate) fn begin_block(&mut self, txn: &mut Transaction<'_>, targets: &[BlockLocation]) -> Outcome<NewBlock> {
         if let Some(block) = self.open_block() {
             return Err(Error::BlockOpen { block }.into());
         }
@@ -120,7 +116,7 @@ impl FileUnderLease {
     }
 
     /// Returns the row of `block`. Fails unless it is the open block.
-    pub(crate) fn writing_block<V: View>(&self, txn: &Transaction<'_, V>, block: BlockId) -> Outcome<BlockRow> {
+    pub(crate) fn writing_block(&self, txn: &Transaction<'_>, block: BlockId) -> Outcome<BlockRow> {
         if self.open_block() != Some(block) {
             return Err(Error::NotLastBlock { block }.into());
         }
@@ -128,9 +124,9 @@ impl FileUnderLease {
     }
 
     /// Returns the row of `block`. Fails unless it is the open block and has `generation`.
-    pub(crate) fn current_block<V: View>(
+    pub(crate) fn current_block(
         &self,
-        txn: &Transaction<'_, V>,
+        txn: &Transaction<'_>,
         block: BlockId,
         generation: GenStamp,
     ) -> Outcome<BlockRow> {
@@ -142,9 +138,9 @@ impl FileUnderLease {
     }
 
     /// Raises the visible length of the open block. A shorter length comes from a delayed flush and is ignored.
-    pub(crate) fn extend<V: View>(&mut self, txn: &mut Transaction<'_, V>, written: &BlockDone) -> Outcome<()> {
+    pub(crate) fn extend(&mut self, txn: &mut Transaction<'_>, written: &BlockDone) -> Outcome<()> {
         let mut row = self.current_block(txn, written.block, written.generation)?;
-        let (reported_replicas, _) = Transaction::<V>::split(&row, written.block, &written.replicas)?;
+        let (reported_replicas, _) = Transaction::split(&row, written.block, &written.replicas)?;
         if reported_replicas.is_empty() {
             return Err(Error::NotEnoughReplicas { block: written.block, finished: 0, needed: 1 }.into());
         }
@@ -167,7 +163,7 @@ impl FileUnderLease {
     }
 
     /// Fails while a block from [`Self::finish_block_degraded`] has fewer than its minimum number of replicas.
-    pub(crate) fn check_min_replicas<V: View>(&self, txn: &Transaction<'_, V>) -> Outcome<()> {
+    pub(crate) fn check_min_replicas(&self, txn: &Transaction<'_>) -> Outcome<()> {
         for UnderReplicatedBlock { number, needed } in self.lease.short.iter().flatten() {
             let block = BlockId::new(self.inode(), *number);
             // It may have been overwritten since.
@@ -183,9 +179,9 @@ impl FileUnderLease {
 
     /// Like [`Self::finish_block`], but accepts a single replica, so that the writer can continue on other datanodes
     /// while this block is repaired. The file cannot be closed until then.
-    pub(crate) fn finish_block_degraded<V: View>(
+    pub(crate) fn finish_block_degraded(
         &mut self,
-        txn: &mut Transaction<'_, V>,
+        txn: &mut Transaction<'_>,
         written: &BlockDone,
         min_replicas: u8,
     ) -> Outcome<()> {
@@ -200,9 +196,9 @@ impl FileUnderLease {
     }
 
     /// Commits the open block as reported by its writer, or drops it if it is empty.
-    pub(crate) fn finish_block<V: View>(
+    pub(crate) fn finish_block(
         &mut self,
-        txn: &mut Transaction<'_, V>,
+        txn: &mut Transaction<'_>,
         written: &BlockDone,
         min_replicas: u8,
     ) -> Outcome<()> {
@@ -214,7 +210,7 @@ impl FileUnderLease {
         if written.length == ByteSize::ZERO {
             return Ok(self.drop_block(txn, block, &row)?);
         }
-        let (reported_replicas, unfinished_replicas) = Transaction::<V>::split(&row, block, &written.replicas)?;
+        let (reported_replicas, unfinished_replicas) = Transaction::split(&row, block, &written.replicas)?;
         check_finished(block, reported_replicas.len(), min_replicas, row.wanted)?;
         self.extend_file(txn, written, &row)?;
         row.length = written.length;
@@ -227,9 +223,9 @@ impl FileUnderLease {
     }
 
     /// Commits the last block, marks the file as closed, and updates its times.
-    pub(crate) fn finish_content<V: View>(
+    pub(crate) fn finish_content(
         &mut self,
-        txn: &mut Transaction<'_, V>,
+        txn: &mut Transaction<'_>,
         last: Option<&BlockDone>,
         min_replicas: u8,
     ) -> Outcome<()> {
@@ -247,7 +243,7 @@ impl FileUnderLease {
     }
 
     /// Revokes the lease. Returns `true` if a block is open, which the leader must recover before the file is closed.
-    pub(crate) fn take_over<V: View>(self, txn: &mut Transaction<'_, V>) -> Result<bool, ViewError> {
+    pub(crate) fn take_over(self, txn: &mut Transaction<'_>) -> Result<bool, ViewError> {
         if revoke_lease(txn, self.inode(), self.lease.clone()) {
             return Ok(true);
         }
@@ -257,7 +253,7 @@ impl FileUnderLease {
 
     /// Takes the lease from a session that no longer writes. It returns to its named writer, if it has one, and ends
     /// otherwise. Returns `true` if a block is open, which the leader must recover first.
-    pub(crate) fn release<V: View>(mut self, txn: &mut Transaction<'_, V>) -> Result<bool, ViewError> {
+    pub(crate) fn release(mut self, txn: &mut Transaction<'_>) -> Result<bool, ViewError> {
         let Some(writer) = self.lease.writer else { return self.take_over(txn) };
         let is_open = self.lease.block.is_some();
         self.move_lease(txn, if is_open { LeaseRow::RECOVERY } else { writer });
@@ -266,14 +262,14 @@ impl FileUnderLease {
     }
 
     /// Gives the lease of a named writer to another session. The caller saves the file.
-    pub(crate) fn move_lease<V: View>(&mut self, txn: &mut Transaction<'_, V>, session: SessionId) {
+    pub(crate) fn move_lease(&mut self, txn: &mut Transaction<'_>, session: SessionId) {
         txn.remove(key::open_file(self.lease.session, self.inode()));
         txn.mark(key::open_file(session, self.inode()));
         self.lease.session = session;
     }
 
     /// Ends the lease. Also frees the file if it has no name and no open handle.
-    pub(crate) fn close<V: View>(mut self, txn: &mut Transaction<'_, V>) -> Result<(), ViewError> {
+    pub(crate) fn close(mut self, txn: &mut Transaction<'_>) -> Result<(), ViewError> {
         let inode = self.inode();
         if !self.has_name() && !rows::is_open(&txn.rows, inode)? {
             txn.remove(key::shared(inode));
@@ -287,7 +283,7 @@ impl FileUnderLease {
     }
 
     /// Removes a file without a name; its blocks become garbage.
-    pub(crate) fn abandon<V: View>(&self, txn: &mut Transaction<'_, V>) -> Result<(), ViewError> {
+    pub(crate) fn abandon(&self, txn: &mut Transaction<'_>) -> Result<(), ViewError> {
         let inode = self.inode();
         txn.remove(key::shared(inode));
         xattr::drop_all(txn, &self.row);
@@ -297,14 +293,14 @@ impl FileUnderLease {
     }
 
     /// Commits the open block with the length and the replicas that a recovery agreed on.
-    pub(crate) fn finish_recovered<V: View>(
+    pub(crate) fn finish_recovered(
         &mut self,
-        txn: &mut Transaction<'_, V>,
+        txn: &mut Transaction<'_>,
         recovered: &BlockDone,
         mut row: BlockRow,
     ) -> Outcome<()> {
         let BlockDone { block, generation, length, .. } = *recovered;
-        let (reported_replicas, stale_replicas) = Transaction::<V>::split(&row, block, &recovered.replicas)?;
+        let (reported_replicas, stale_replicas) = Transaction::split(&row, block, &recovered.replicas)?;
         if reported_replicas.is_empty() {
             return Err(Error::NotEnoughReplicas { block, finished: 0, needed: 1 }.into());
         }
@@ -319,9 +315,9 @@ impl FileUnderLease {
     }
 
     /// Drops the open block, which must have no visible bytes.
-    pub(crate) fn drop_block<V: View>(
+    pub(crate) fn drop_block(
         &mut self,
-        txn: &mut Transaction<'_, V>,
+        txn: &mut Transaction<'_>,
         block: BlockId,
         row: &BlockRow,
     ) -> Result<(), ViewError> {
@@ -346,12 +342,7 @@ impl FileUnderLease {
         Ok(())
     }
 
-    fn commit_block<V: View>(
-        &mut self,
-        txn: &mut Transaction<'_, V>,
-        block: BlockId,
-        mut row: BlockRow,
-    ) -> Result<(), ViewError> {
+    fn commit_block(&mut self, txn: &mut Transaction<'_>, block: BlockId, mut row: BlockRow) -> Result<(), ViewError> {
         classes::mark_committed(txn, &mut row);
         let start = self.row.require_file()?.length.get() - row.length.get();
         let extent = ExtentRow { block, length: row.length, block_offset: BlockOffset::ZERO };
@@ -365,7 +356,7 @@ impl FileUnderLease {
     }
 
     /// Extends the file to the new end of its last block.
-    fn extend_file<V: View>(&mut self, txn: &Transaction<'_, V>, written: &BlockDone, row: &BlockRow) -> Outcome<()> {
+    fn extend_file(&mut self, txn: &Transaction<'_>, written: &BlockDone, row: &BlockRow) -> Outcome<()> {
         let inode = self.inode();
         let file = self.row.require_file_mut()?;
         if written.length > file.block_size {
@@ -400,8 +391,8 @@ impl FileUnderLease {
 }
 
 /// Stores the row of an empty block that is about to be written for a file.
-pub(crate) fn add_block<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn add_block(
+    txn: &mut Transaction<'_>,
     block: BlockId,
     file: &FileBody,
     targets: &[BlockLocation],
@@ -435,7 +426,7 @@ pub(crate) fn check_finished(block: BlockId, finished: usize, min_replicas: u8, 
 }
 
 /// Takes a lease from its holder. Returns `true` if a block is open, in which case the lease passes to recovery.
-pub(crate) fn revoke_lease<V: View>(txn: &mut Transaction<'_, V>, inode: InodeId, mut lease: LeaseRow) -> bool {
+pub(crate) fn revoke_lease(txn: &mut Transaction<'_>, inode: InodeId, mut lease: LeaseRow) -> bool {
     txn.remove_lease(inode, lease.session);
     if lease.block.is_none() {
         return false;
@@ -447,8 +438,8 @@ pub(crate) fn revoke_lease<V: View>(txn: &mut Transaction<'_, V>, inode: InodeId
 }
 
 /// Fails unless the soft limit of the current lease holder has passed.
-pub(crate) fn check_soft_limit<V: View>(
-    txn: &Transaction<'_, V>,
+pub(crate) fn check_soft_limit(
+    txn: &Transaction<'_>,
     place: &PathRef,
     lease: &LeaseRow,
     holder: Option<ObservedLeaseHolder>,

@@ -45,8 +45,8 @@ fn namespace_of(name: &[u8]) -> Result<XattrNamespace, Error> {
     }
 }
 
-pub(crate) fn set<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn set(
+    txn: &mut Transaction<'_>,
     row: &mut InodeRow,
     name: &[u8],
     value: &[u8],
@@ -90,7 +90,7 @@ pub(crate) fn set<V: View>(
 }
 
 /// Returns whether a value of `length` bytes keeps the attributes within [`MAX_XATTRS_SIZE`], or at least adds nothing.
-fn fits_size_limit(view: &impl View, row: &InodeRow, name: &[u8], length: usize) -> Result<bool, ViewError> {
+fn fits_size_limit(view: &dyn View, row: &InodeRow, name: &[u8], length: usize) -> Result<bool, ViewError> {
     let growth = match stored_value(view, row, name)? {
         Some(old) if old.bytes.len() >= length => return Ok(true),
         Some(old) => length - old.bytes.len(),
@@ -106,7 +106,7 @@ fn fits_size_limit(view: &impl View, row: &InodeRow, name: &[u8], length: usize)
 }
 
 /// Sets an attribute without checking permissions. The caller must have validated the name and the length.
-pub(crate) fn put<V: View>(txn: &mut Transaction<'_, V>, row: &mut InodeRow, name: &[u8], value: &[u8]) {
+pub(crate) fn put(txn: &mut Transaction<'_>, row: &mut InodeRow, name: &[u8], value: &[u8]) {
     let inode = row.inode;
     let xattrs = row.xattrs.get_or_insert_default();
     let position = xattrs.binary_search_by(|xattr| xattr.name.as_slice().cmp(name));
@@ -130,7 +130,7 @@ pub(crate) fn put<V: View>(txn: &mut Transaction<'_, V>, row: &mut InodeRow, nam
 }
 
 /// Sets an attribute like [`put`], to a value that may be encrypted.
-pub(crate) fn put_stored<V: View>(txn: &mut Transaction<'_, V>, row: &mut InodeRow, name: &[u8], value: &StoredValue) {
+pub(crate) fn put_stored(txn: &mut Transaction<'_>, row: &mut InodeRow, name: &[u8], value: &StoredValue) {
     put(txn, row, name, &value.bytes);
     set_stream(row, name, value.stream);
 }
@@ -143,19 +143,15 @@ pub(crate) fn set_stream(row: &mut InodeRow, name: &[u8], stream: Option<StreamP
 }
 
 /// Refuses to add, change or remove the mark of a customer key, or an attribute that continues it.
-pub(crate) fn check_not_mark<V: View>(
-    txn: &Transaction<'_, V>,
-    name: &[u8],
-    place: impl FnOnce() -> String,
-) -> Outcome<()> {
+pub(crate) fn check_not_mark(txn: &Transaction<'_>, name: &[u8], place: impl FnOnce() -> String) -> Outcome<()> {
     if name.starts_with(CUSTOMER_KEY_MARK) && key_access::is_bound_by_marks(&txn.rows, txn.caller)? {
         return Err(EncryptionError::ReservedMark { place: place() }.into());
     }
     Ok(())
 }
 
-pub(crate) fn remove<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn remove(
+    txn: &mut Transaction<'_>,
     row: &mut InodeRow,
     name: &[u8],
     place: impl Fn() -> String,
@@ -179,7 +175,7 @@ pub(crate) fn remove<V: View>(
 }
 
 /// Removes an attribute without checking permissions. Returns whether it existed.
-pub(crate) fn take<V: View>(txn: &mut Transaction<'_, V>, row: &mut InodeRow, name: &[u8]) -> bool {
+pub(crate) fn take(txn: &mut Transaction<'_>, row: &mut InodeRow, name: &[u8]) -> bool {
     let mut xattrs = row.xattrs.take().unwrap_or_default();
     let position = xattrs.iter().position(|xattr| xattr.name == name);
     if let Some(index) = position
@@ -192,25 +188,21 @@ pub(crate) fn take<V: View>(txn: &mut Transaction<'_, V>, row: &mut InodeRow, na
 }
 
 /// Removes the file capabilities. As on Linux, any change of content or owner does so, even by the superuser.
-pub(crate) fn drop_capabilities<V: View>(txn: &mut Transaction<'_, V>, row: &mut InodeRow) {
+pub(crate) fn drop_capabilities(txn: &mut Transaction<'_>, row: &mut InodeRow) {
     if row.xattrs.is_some() {
         take(txn, row, CAPABILITY);
     }
 }
 
 /// Removes the rows of the long values of an inode that is being deleted.
-pub(crate) fn drop_all<V: View>(txn: &mut Transaction<'_, V>, row: &InodeRow) {
+pub(crate) fn drop_all(txn: &mut Transaction<'_>, row: &InodeRow) {
     for xattr in row.xattrs.iter().flatten().filter(|xattr| xattr.value.is_none()) {
         txn.remove(key::xattr(row.inode, &xattr.name));
     }
 }
 
 /// Stores an inode after an attribute change, and updates its ctime.
-pub(crate) fn save<V: View>(
-    txn: &mut Transaction<'_, V>,
-    location: &InodeLocation,
-    mut row: InodeRow,
-) -> Result<(), ViewError> {
+pub(crate) fn save(txn: &mut Transaction<'_>, location: &InodeLocation, mut row: InodeRow) -> Result<(), ViewError> {
     match &row.body {
         InodeBody::File(_) | InodeBody::Symlink(_) | InodeBody::Special(_) => row.set_ctime(txn.now),
         InodeBody::Directory => {
@@ -235,7 +227,7 @@ pub(crate) fn names(caller: AccessContext<'_>, row: &InodeRow) -> Vec<Vec<u8>> {
 }
 
 pub(crate) fn get(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     row: &InodeRow,
     name: &[u8],
@@ -254,7 +246,7 @@ pub(crate) fn get(
 }
 
 /// Returns the value of an attribute that may be encrypted, without checking permissions.
-pub(crate) fn stored_value(view: &impl View, row: &InodeRow, name: &[u8]) -> Result<Option<StoredValue>, ViewError> {
+pub(crate) fn stored_value(view: &dyn View, row: &InodeRow, name: &[u8]) -> Result<Option<StoredValue>, ViewError> {
     let Some(xattr) = row.xattrs.iter().flatten().find(|xattr| xattr.name == name) else { return Ok(None) };
     let bytes = match &xattr.value {
         Some(value) => value.clone(),
@@ -264,7 +256,7 @@ pub(crate) fn stored_value(view: &impl View, row: &InodeRow, name: &[u8]) -> Res
 }
 
 /// Returns the value of an attribute that is never encrypted, without checking permissions.
-pub(crate) fn stored(view: &impl View, row: &InodeRow, name: &[u8]) -> Result<Option<Vec<u8>>, ViewError> {
+pub(crate) fn stored(view: &dyn View, row: &InodeRow, name: &[u8]) -> Result<Option<Vec<u8>>, ViewError> {
     Ok(stored_value(view, row, name)?.map(|value| value.bytes))
 }
 

@@ -20,7 +20,7 @@ const SPACE: ByteSize = ByteSize::kib(8);
 const STRANGER: Principal = Principal { uid: 2000, gid: 2000, groups: Vec::new(), path_check: None, verbatim: None };
 
 /// Returns the commands with which a leader sets up the feed, takes the snapshot once the tree has entries, and trims.
-pub(crate) fn due_commands(view: &impl View) -> Vec<Command> {
+pub(crate) fn due_commands(view: &dyn View) -> Vec<Command> {
     let feeds = feed::summaries(view, AccessContext::SYSTEM, InodeId::NONE, 1).expect("the state is readable");
     let Some(summary) = feeds.first() else {
         let enable = EnableFeed { place: ROOT, max_age_nanos: Some(u64::MAX), max_bytes: None };
@@ -42,7 +42,7 @@ pub(crate) struct FeedConsumers {
 
 impl FeedConsumers {
     /// Replays the events of the command that has just returned `reply`.
-    pub(crate) fn follow(&mut self, view: &impl View, reply: &Result<Reply, Error>) {
+    pub(crate) fn follow(&mut self, view: &dyn View, reply: &Result<Reply, Error>) {
         if let Ok(Reply::Snapshot { snapshot }) = reply {
             let past = SnapshotView::open(view, AccessContext::SYSTEM, InodeId::ROOT, snapshot.id)
                 .expect("the snapshot exists");
@@ -55,7 +55,7 @@ impl FeedConsumers {
         }
     }
 
-    pub(crate) fn check(&self, view: &impl View) {
+    pub(crate) fn check(&self, view: &dyn View) {
         self.replicas.iter().for_each(|replica| replica.check(view));
     }
 }

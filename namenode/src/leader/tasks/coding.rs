@@ -426,7 +426,7 @@ impl Coding {
 
 /// Returns the data columns of a plan, unless a block has changed since the plan was made.
 fn data_columns(
-    state: &impl View,
+    state: &dyn View,
     plan: &StripePlan,
     retiring: &[StripeId],
     facts: &ClusterFacts,

@@ -154,7 +154,7 @@ fn pending_volumes(ctx: &LeaderContext, facts: &ClusterFacts) -> BTreeMap<Storag
 }
 
 /// Returns the inodes of the blocks that a volume is to delete.
-fn scheduled_inodes(state: &impl View, storage: StorageId) -> Result<BTreeSet<InodeId>, ViewError> {
+fn scheduled_inodes(state: &dyn View, storage: StorageId) -> Result<BTreeSet<InodeId>, ViewError> {
     let mut inodes = BTreeSet::new();
     let mut last = None;
     loop {

@@ -131,7 +131,7 @@ impl Repair {
     }
 
     /// Serves the backlog and continues the scans. Returns whether more of the backlog can be ordered at once.
-    fn plan(&mut self, round: &mut RepairRound<'_>, state: &impl View) -> Result<bool, ViewError> {
+    fn plan(&mut self, round: &mut RepairRound<'_>, state: &dyn View) -> Result<bool, ViewError> {
         let has_backlog = self.planner.serve_backlog(round, state)?;
         for scan in [&mut self.survey.running, &mut self.audit.running].into_iter().flatten() {
             scan.advance(round, &mut self.planner, state, &self.surveyed)?;

@@ -15,7 +15,7 @@ use crate::rpc::streaming::{PROGRESS_INTERVAL, query_status, require_leader, sen
 
 pub(super) fn check(
     service: &ServiceContext,
-    state: &impl View,
+    state: &dyn View,
     place: &PathRef,
     batches: &BatchSender,
 ) -> Result<(), Status> {

@@ -38,7 +38,7 @@ impl OutsideBlocks {
     /// Checks the next `rows` blocks. Returns whether these were the last.
     pub(super) fn step(
         &mut self,
-        state: &impl View,
+        state: &dyn View,
         facts: &ClusterFacts,
         rows: usize,
         findings: &mut Vec<PathFinding>,
@@ -57,7 +57,7 @@ impl OutsideBlocks {
     }
 
     /// Returns the findings for the blocks of snapshots, once the scan has ended or has collected enough of them for a search.
-    fn resolve_preserved(&mut self, state: &impl View, facts: &ClusterFacts) -> Result<Vec<PathFinding>, ViewError> {
+    fn resolve_preserved(&mut self, state: &dyn View, facts: &ClusterFacts) -> Result<Vec<PathFinding>, ViewError> {
         if self.after.is_some() && self.preserved.len() < MAX_PRESERVED {
             return Ok(Vec::new());
         }

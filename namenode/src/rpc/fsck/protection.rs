@@ -25,16 +25,16 @@ pub(super) struct BlockProtection {
     pub(super) stripe: Option<v1::FsckStripe>,
 }
 
-pub(super) struct ProtectionCache<'a, V> {
-    state: &'a V,
+pub(super) struct ProtectionCache<'a> {
+    state: &'a dyn View,
     facts: &'a ClusterFacts,
     cached: BTreeMap<StripeId, (BlockProtection, Erasures)>,
     /// The stripes whose other blocks were returned by [`Self::unreferenced`].
     visited: BTreeSet<StripeId>,
 }
 
-impl<'a, V: View> ProtectionCache<'a, V> {
-    pub(super) const fn new(state: &'a V, facts: &'a ClusterFacts) -> Self {
+impl<'a> ProtectionCache<'a> {
+    pub(super) const fn new(state: &'a dyn View, facts: &'a ClusterFacts) -> Self {
         Self { state, facts, cached: BTreeMap::new(), visited: BTreeSet::new() }
     }
 

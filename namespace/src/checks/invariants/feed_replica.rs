@@ -48,7 +48,7 @@ pub struct FeedReplica {
 
 impl FeedReplica {
     /// Lists a directory in `view`, which must show the state at `position`.
-    pub fn new(view: &impl View, place: PathRef, principal: Option<Principal>, position: FeedStart) -> Self {
+    pub fn new(view: &dyn View, place: PathRef, principal: Option<Principal>, position: FeedStart) -> Self {
         let mut replica = Self { place, principal, position, tree: ReplicaTree::new() };
         replica.tree = replica.list(view, &[]);
         replica
@@ -57,7 +57,7 @@ impl FeedReplica {
     /// Replays the new events, and returns their number. It must follow each command, because it lists moved trees in `view`.
     ///
     /// Panics if an event does not fit the tree, or names an entry in a directory that the user does not know.
-    pub fn follow(&mut self, view: &impl View) -> Result<usize, QueryError> {
+    pub fn follow(&mut self, view: &dyn View) -> Result<usize, QueryError> {
         let mut count = 0;
         loop {
             let caller = AccessContext::of_query(view, self.principal.as_ref())?;
@@ -72,11 +72,11 @@ impl FeedReplica {
     }
 
     /// Asserts that the replica has exactly the entries that its user can list.
-    pub fn check(&self, view: &impl View) {
+    pub fn check(&self, view: &dyn View) {
         assert_eq!(self.tree, self.list(view, &[]), "the replay of {:?} by {:?} differs", self.place, self.principal);
     }
 
-    fn replay(&mut self, view: &impl View, event: &VisibleEvent) {
+    fn replay(&mut self, view: &dyn View, event: &VisibleEvent) {
         let path = names(&event.path);
         let is_modification = matches!(event.kind, EventKind::Written | EventKind::Attributes);
         if let Some((_, parent)) = path.split_last() {
@@ -109,7 +109,7 @@ impl FeedReplica {
     }
 
     /// Returns the entries that the user finds by listing recursively from `top`.
-    fn list(&self, view: &impl View, top: &[Vec<u8>]) -> ReplicaTree {
+    fn list(&self, view: &dyn View, top: &[Vec<u8>]) -> ReplicaTree {
         let caller = AccessContext::of_query(view, self.principal.as_ref()).expect("a readable state");
         let place = PathRef { base: self.place.base, path: [self.place.path.clone(), top.join(&b'/')].join(&b'/') };
         let mut tree = ReplicaTree::new();

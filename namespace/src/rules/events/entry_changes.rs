@@ -6,7 +6,7 @@ use types::InodeId;
 use types::feed::{ChangedAttribute, EventKind};
 
 use crate::model::limits::MAX_REPORTED_LINKS;
-use crate::model::{EntryRef, InodeBody, InodeRow, Overlay, Rows, View, ViewError, key};
+use crate::model::{EntryRef, InodeBody, InodeRow, Overlay, Rows, ViewError, key};
 use crate::rules::resolve;
 
 /// A change of one entry, independent of any feed. The fields are those of an event.
@@ -30,7 +30,7 @@ impl EntryTransition {
 }
 
 /// Returns the changes that the pending writes make to entries.
-pub(super) fn of_writes<V: View>(rows: &Overlay<'_, V>) -> Result<Vec<EntryTransition>, ViewError> {
+pub(super) fn of_writes(rows: &Overlay<'_>) -> Result<Vec<EntryTransition>, ViewError> {
     let before = rows.base();
     // Long values are not in the inode row.
     let xattr_owners: BTreeSet<InodeId> =
@@ -76,7 +76,7 @@ pub(super) fn of_writes<V: View>(rows: &Overlay<'_, V>) -> Result<Vec<EntryTrans
 }
 
 /// Returns the directory and name of each listed entry whose inode may have changed.
-fn written_slots<V: View>(rows: &Overlay<'_, V>) -> Result<BTreeSet<(InodeId, Vec<u8>)>, ViewError> {
+fn written_slots(rows: &Overlay<'_>) -> Result<BTreeSet<(InodeId, Vec<u8>)>, ViewError> {
     let mut slots = BTreeSet::new();
     for (key, _) in rows.writes_of(b'n') {
         slots.insert((key::owner_of(key)?, key::name_of(key)?.to_vec()));

@@ -6,12 +6,12 @@ use types::{ByteSize, InodeId};
 use super::lineage::{FeedLocation, LineageCache};
 use super::{distribute, subject};
 use crate::model::feed::{EventRow, EventScope, EventSubject, ObjectChange};
-use crate::model::{EntryRef, InodeKind, Rows, View, ViewError};
+use crate::model::{EntryRef, InodeKind, Rows, ViewError};
 use crate::rules::transaction::Transaction;
 
 /// Appends the events of `changes` to those of the entries, and marks those that they supersede.
-pub(super) fn add<V: View>(
-    txn: &Transaction<'_, V>,
+pub(super) fn add(
+    txn: &Transaction<'_>,
     lineages: &mut LineageCache<'_>,
     (changes, cause): (&[ObjectChange], EventCause),
     events: &mut Vec<(InodeId, EventRow)>,

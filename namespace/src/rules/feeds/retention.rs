@@ -31,7 +31,7 @@ impl OversizedFeed {
     }
 
     /// Deletes due events, and subtracts their number from `budget`.
-    fn trim<V: View>(mut self, txn: &mut Transaction<'_, V>, budget: &mut u32) -> Result<(), ViewError> {
+    fn trim(mut self, txn: &mut Transaction<'_>, budget: &mut u32) -> Result<(), ViewError> {
         'feed: while self.row.first < self.row.next {
             for (key, value) in feeds::scan(&txn.rows, &self.row, self.row.first)? {
                 if *budget == 0 || !self.is_due(&codec::decode(&key, &value)?, txn.now) {
@@ -56,12 +56,12 @@ impl OversizedFeed {
 }
 
 /// Returns whether any event is due for deletion. `space` limits the bytes of all feeds together.
-pub fn needs_trimming(view: &impl View, space: ByteSize, now: Timestamp) -> Result<bool, ViewError> {
+pub fn needs_trimming(view: &dyn View, space: ByteSize, now: Timestamp) -> Result<bool, ViewError> {
     Ok(!oversized_feeds(view, space, now)?.is_empty())
 }
 
 /// Deletes at most `budget` events. Returns whether more may be due.
-pub(crate) fn trim<V: View>(txn: &mut Transaction<'_, V>, space: ByteSize, mut budget: u32) -> Result<bool, ViewError> {
+pub(crate) fn trim(txn: &mut Transaction<'_>, space: ByteSize, mut budget: u32) -> Result<bool, ViewError> {
     let oversized = oversized_feeds(&txn.rows, space, txn.now)?;
     let has_retired = oversized.iter().any(|feed| feed.allowance.is_none());
     for feed in oversized {
@@ -73,7 +73,7 @@ pub(crate) fn trim<V: View>(txn: &mut Transaction<'_, V>, space: ByteSize, mut b
     Ok(has_retired)
 }
 
-fn oversized_feeds(view: &impl View, space: ByteSize, now: Timestamp) -> Result<Vec<OversizedFeed>, ViewError> {
+fn oversized_feeds(view: &dyn View, space: ByteSize, now: Timestamp) -> Result<Vec<OversizedFeed>, ViewError> {
     let live = feeds::all(view)?;
     let share = fair_share(live.iter().map(|(_, row)| row.bytes.min(row.max_bytes.get())).collect(), space.get());
     let mut cursors = BTreeMap::new();

@@ -25,23 +25,23 @@ pub fn check_operator(caller: AccessContext<'_>) -> Result<(), Error> {
     caller.check_superuser(|| "notification targets".to_owned())
 }
 
-pub(crate) fn require_target(view: &impl View, name: &str) -> Outcome<TargetRow> {
+pub(crate) fn require_target(view: &dyn View, name: &str) -> Outcome<TargetRow> {
     Ok(view.row(&key::target(name))?.ok_or_else(|| NotificationError::UnknownTarget { name: name.to_owned() })?)
 }
 
 /// Returns all subscriptions, the oldest first.
-pub(crate) fn all(view: &impl View) -> Result<Vec<SubscriptionRow>, ViewError> {
+pub(crate) fn all(view: &dyn View) -> Result<Vec<SubscriptionRow>, ViewError> {
     view.page(&key::subscriptions(), usize::MAX)?.iter().map(|(key, value)| codec::decode(key, value)).collect()
 }
 
 /// Returns the subscriptions that hold the rules of a bucket.
-pub(crate) fn of_bucket(view: &impl View, name: &str) -> Result<Vec<SubscriptionRow>, ViewError> {
+pub(crate) fn of_bucket(view: &dyn View, name: &str) -> Result<Vec<SubscriptionRow>, ViewError> {
     Ok(all(view)?.into_iter().filter(|row| row.bucket == name && row.end.is_none()).collect())
 }
 
 /// Returns a subscription and its feed to the superuser.
 pub(crate) fn open(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     id: SubscriptionId,
 ) -> Outcome<(SubscriptionRow, FeedRow)> {
@@ -53,7 +53,7 @@ pub(crate) fn open(
 }
 
 /// Returns the session whose claim excludes others.
-pub(crate) fn holder(view: &impl View, row: &SubscriptionRow, now: Timestamp) -> Result<Option<SessionId>, ViewError> {
+pub(crate) fn holder(view: &dyn View, row: &SubscriptionRow, now: Timestamp) -> Result<Option<SessionId>, ViewError> {
     let Some((session, _)) = row.claim.filter(|(_, renewed)| now.since(*renewed) < CLAIM_LIFETIME) else {
         return Ok(None);
     };
@@ -73,7 +73,7 @@ pub(crate) fn advance(row: &mut SubscriptionRow, feed: &FeedRow, next: u64) -> R
 }
 
 /// Stores a subscription, or removes it if it has reached its end.
-pub(crate) fn store<V: View>(txn: &mut Transaction<'_, V>, row: &SubscriptionRow) -> Result<(), ViewError> {
+pub(crate) fn store(txn: &mut Transaction<'_>, row: &SubscriptionRow) -> Result<(), ViewError> {
     if row.end.is_some_and(|end| end <= row.next) {
         return remove(txn, row);
     }
@@ -81,15 +81,15 @@ pub(crate) fn store<V: View>(txn: &mut Transaction<'_, V>, row: &SubscriptionRow
     Ok(())
 }
 
-pub(crate) fn remove<V: View>(txn: &mut Transaction<'_, V>, row: &SubscriptionRow) -> Result<(), ViewError> {
+pub(crate) fn remove(txn: &mut Transaction<'_>, row: &SubscriptionRow) -> Result<(), ViewError> {
     txn.remove(key::subscription(row.id));
     txn.remove(key::selection(row.id));
     feeds::end_if_unused(txn, row.directory)
 }
 
 /// Limits the selected subscriptions to the events that exist.
-pub(crate) fn close<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn close(
+    txn: &mut Transaction<'_>,
     is_selected: impl Fn(&SubscriptionRow) -> bool,
 ) -> Result<(), ViewError> {
     if txn.system.feeds.is_none() {
@@ -105,11 +105,7 @@ pub(crate) fn close<V: View>(
 /// Moves the cursors of a feed to its oldest event after older ones were deleted, and records the loss.
 ///
 /// `previous` is the feed before the deletion.
-pub(crate) fn pass_deleted<V: View>(
-    txn: &mut Transaction<'_, V>,
-    directory: InodeId,
-    previous: &FeedRow,
-) -> Result<(), ViewError> {
+pub(crate) fn pass_deleted(txn: &mut Transaction<'_>, directory: InodeId, previous: &FeedRow) -> Result<(), ViewError> {
     let feed: FeedRow = txn.rows.require(&key::feed(directory))?;
     for row in all(&txn.rows)?.into_iter().filter(|row| row.directory == directory && row.next < feed.first) {
         let lost = row.end_in(previous).min(feed.first) - row.next;

@@ -17,15 +17,15 @@ use crate::rules::transaction::Transaction;
 pub(crate) type Holders = BTreeMap<InodeId, SnapshotId>;
 
 /// Computes holders in one state, and caches them for directories.
-pub(crate) struct HolderIndex<'a, V> {
-    view: &'a V,
+pub(crate) struct HolderIndex<'a> {
+    view: &'a dyn View,
     /// No snapshot contains an inode with this number or a greater one.
     newest: SnapshotId,
     known: BTreeMap<InodeId, Holders>,
 }
 
-impl<'a, V: View> HolderIndex<'a, V> {
-    pub(crate) const fn new(view: &'a V, newest: SnapshotId) -> Self {
+impl<'a> HolderIndex<'a> {
+    pub(crate) const fn new(view: &'a dyn View, newest: SnapshotId) -> Self {
         Self { view, newest, known: BTreeMap::new() }
     }
 
@@ -96,16 +96,12 @@ impl<'a, V: View> HolderIndex<'a, V> {
 }
 
 /// Returns the holders in the row of an inode.
-pub(crate) fn stored(view: &impl View, inode: InodeId) -> Result<Holders, ViewError> {
+pub(crate) fn stored(view: &dyn View, inode: InodeId) -> Result<Holders, ViewError> {
     Ok(view.row::<HoldersRow>(&key::holders(inode))?.unwrap_or_default().holders)
 }
 
 /// Adds holders to the row of an inode.
-pub(crate) fn record<V: View>(
-    txn: &mut Transaction<'_, V>,
-    inode: InodeId,
-    holders: &Holders,
-) -> Result<(), ViewError> {
+pub(crate) fn record(txn: &mut Transaction<'_>, inode: InodeId, holders: &Holders) -> Result<(), ViewError> {
     if holders.is_empty() {
         return Ok(());
     }
@@ -128,7 +124,7 @@ pub(crate) fn record<V: View>(
 }
 
 /// Returns whether a snapshot may contain an inode.
-pub(crate) fn is_held<V: View>(txn: &Transaction<'_, V>, inode: InodeId) -> Result<bool, ViewError> {
+pub(crate) fn is_held(txn: &Transaction<'_>, inode: InodeId) -> Result<bool, ViewError> {
     let Some(totals) = txn.system.snapshots else { return Ok(false) };
     Ok(!HolderIndex::new(&txn.rows, totals.newest).holders_of(inode)?.is_empty())
 }
@@ -141,7 +137,7 @@ fn merge(holders: &mut Holders, others: &Holders) {
 }
 
 /// Returns the directories in which an inode has names. It reads one row for each, however many names are there.
-fn linking_directories(view: &impl View, inode: InodeId) -> Result<Vec<InodeId>, ViewError> {
+fn linking_directories(view: &dyn View, inode: InodeId) -> Result<Vec<InodeId>, ViewError> {
     let mut range: KeyRange = key::back_links(inode);
     let mut directories = Vec::new();
     while let Some((key, _)) = view.page(&range, 1)?.pop() {

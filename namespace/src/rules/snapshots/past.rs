@@ -19,20 +19,20 @@ const LARGEST_PAGE: usize = 1024;
 pub(crate) const PRESENT: SnapshotId = SnapshotId::new(u64::MAX);
 
 /// The rows of one snapshot. Rows that do not describe the tree, such as blocks, come from the current state.
-pub(crate) struct Past<'a, V> {
-    view: &'a V,
+pub(crate) struct Past<'a> {
+    view: &'a dyn View,
     pub(crate) directory: InodeId,
     snapshot: SnapshotId,
     /// Whether the snapshot contains a directory.
     members: RefCell<BTreeMap<InodeId, bool>>,
 }
 
-impl<'a, V: View> Past<'a, V> {
-    pub(crate) fn new(view: &'a V, directory: InodeId, snapshot: SnapshotId) -> Self {
+impl<'a> Past<'a> {
+    pub(crate) fn new(view: &'a dyn View, directory: InodeId, snapshot: SnapshotId) -> Self {
         Self { view, directory, snapshot, members: RefCell::new([(directory, true)].into()) }
     }
 
-    pub(crate) const fn present(&self) -> &'a V {
+    pub(crate) const fn present(&self) -> &'a dyn View {
         self.view
     }
 
@@ -115,7 +115,7 @@ fn has_tree_tag(key: &[u8]) -> bool {
     key.first().is_some_and(|tag| key::TREE_TAGS.contains(tag))
 }
 
-impl<V: View> View for Past<'_, V> {
+impl View for Past<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ViewError> {
         if !has_tree_tag(key) {
             return self.view.get(key);
@@ -199,7 +199,7 @@ impl RowCursor {
         }
     }
 
-    fn next(&mut self, view: &impl View) -> Result<Option<Row>, ViewError> {
+    fn next(&mut self, view: &dyn View) -> Result<Option<Row>, ViewError> {
         if self.page.is_empty()
             && let Some(range) = self.range.take()
         {

@@ -14,7 +14,7 @@ use crate::rules::snapshots::holders::{self, HolderIndex};
 use crate::rules::transaction::Transaction;
 
 /// Preserves the old values of all rows that a command has written.
-pub(crate) fn preserve_writes<V: View>(txn: &mut Transaction<'_, V>) -> Result<(), ViewError> {
+pub(crate) fn preserve_writes(txn: &mut Transaction<'_>) -> Result<(), ViewError> {
     let Some(totals) = txn.system.snapshots else { return Ok(()) };
     let before = txn.rows.base();
     let mut index = HolderIndex::new(before, totals.newest);
@@ -58,8 +58,8 @@ fn loses_parent(RowWrite { key, value }: &RowWrite, old: Option<&[u8]>) -> Resul
     Ok(old.is_some() && old != parent(value.as_deref())?)
 }
 
-fn preserve<V: View>(
-    txn: &mut Transaction<'_, V>,
+fn preserve(
+    txn: &mut Transaction<'_>,
     (directory, snapshot): (InodeId, SnapshotId),
     write: &RowWrite,
     old: Option<&[u8]>,
@@ -105,8 +105,8 @@ pub(crate) fn block_of(key: &[u8], row: &PreservedRow) -> Result<Option<BlockId>
 }
 
 /// Gives up the reference of a preserved row to its block, if it has one.
-pub(super) fn release_block<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(super) fn release_block(
+    txn: &mut Transaction<'_>,
     key: &[u8],
     preserved: &PreservedRow,
     due: Timestamp,
@@ -125,7 +125,7 @@ pub(super) fn release_block<V: View>(
 }
 
 /// Drops the released blocks that no snapshot needs, and updates the totals of snapshots.
-pub(crate) fn settle_blocks<V: View>(txn: &mut Transaction<'_, V>) -> Result<(), ViewError> {
+pub(crate) fn settle_blocks(txn: &mut Transaction<'_>) -> Result<(), ViewError> {
     let Some(mut totals) = txn.system.snapshots else { return Ok(()) };
     for (block, due) in txn.take_released() {
         let Some(mut row) = txn.rows.block(block)?.filter(|row| row.live == ByteSize::ZERO) else { continue };

@@ -28,14 +28,14 @@ impl HeirFinder {
     }
 
     /// Returns the snapshot that needs the preserved row of a key when this one is gone.
-    pub(crate) fn of_row(&mut self, view: &impl View, key: &[u8]) -> Result<Option<SnapshotId>, ViewError> {
+    pub(crate) fn of_row(&mut self, view: &dyn View, key: &[u8]) -> Result<Option<SnapshotId>, ViewError> {
         let Some(heir) = self.of_inode(view, key::owner_of(key)?)? else { return Ok(None) };
         let from = key::preserved(self.directory, key, heir);
         let to = key::preserved(self.directory, key, self.snapshot);
         Ok(view.scan(&from, &to, 1)?.is_empty().then_some(heir))
     }
 
-    fn of_inode(&mut self, view: &impl View, inode: InodeId) -> Result<Option<SnapshotId>, ViewError> {
+    fn of_inode(&mut self, view: &dyn View, inode: InodeId) -> Result<Option<SnapshotId>, ViewError> {
         if let Some(known) = self.known.get(&inode) {
             return Ok(*known);
         }
@@ -58,8 +58,8 @@ impl HeirFinder {
 }
 
 /// Releases rows of a deleted snapshot until the budget is used, and the snapshot itself after the last one.
-pub(crate) fn step<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn step(
+    txn: &mut Transaction<'_>,
     (directory, snapshot): (InodeId, SnapshotId),
     mut garbage: GarbageRow,
     due: Timestamp,
@@ -97,12 +97,7 @@ pub(crate) fn step<V: View>(
     Ok(())
 }
 
-fn release_row<V: View>(
-    txn: &mut Transaction<'_, V>,
-    heirs: &mut HeirFinder,
-    key: &[u8],
-    due: Timestamp,
-) -> Result<(), ViewError> {
+fn release_row(txn: &mut Transaction<'_>, heirs: &mut HeirFinder, key: &[u8], due: Timestamp) -> Result<(), ViewError> {
     let preserved_key = key::preserved(heirs.directory, key, heirs.snapshot);
     let row: PreservedRow = txn.rows.require(&preserved_key)?;
     match heirs.of_row(&txn.rows, key)? {
@@ -116,11 +111,7 @@ fn release_row<V: View>(
     Ok(())
 }
 
-fn release_holder<V: View>(
-    txn: &mut Transaction<'_, V>,
-    heirs: &mut HeirFinder,
-    inode: InodeId,
-) -> Result<(), ViewError> {
+fn release_holder(txn: &mut Transaction<'_>, heirs: &mut HeirFinder, inode: InodeId) -> Result<(), ViewError> {
     let row_key = key::holders(inode);
     let mut holders = holders::stored(&txn.rows, inode)?;
     holders.remove(&heirs.directory);

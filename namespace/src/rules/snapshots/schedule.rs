@@ -3,13 +3,13 @@
 use types::Timestamp;
 
 use crate::model::error::rfc3339;
-use crate::model::{Outcome, SnapshotRow, SnapshotSchedule, TreeSnapshot, View};
+use crate::model::{Outcome, SnapshotRow, SnapshotSchedule, TreeSnapshot};
 use crate::rules::snapshots::{self, SnapshotCause, SnapshotDirectory};
 use crate::rules::transaction::Transaction;
 
 /// Takes the snapshot of a schedule if it is due, and deletes the oldest ones of that schedule.
-pub(crate) fn run<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn run(
+    txn: &mut Transaction<'_>,
     directory: &mut SnapshotDirectory,
     every_nanos: u64,
 ) -> Outcome<Option<TreeSnapshot>> {
@@ -32,7 +32,7 @@ pub(crate) fn run<V: View>(
 }
 
 /// Ends the round of a mirror, and runs the schedules that have waited for it. The next round may begin at once.
-pub(crate) fn end_round<V: View>(txn: &mut Transaction<'_, V>, directory: &mut SnapshotDirectory) -> Outcome<()> {
+pub(crate) fn end_round(txn: &mut Transaction<'_>, directory: &mut SnapshotDirectory) -> Outcome<()> {
     let Some(standby) = &mut directory.settings.standby else { return Ok(()) };
     standby.is_receiving = false;
     directory.save(txn);

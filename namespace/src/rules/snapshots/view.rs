@@ -24,29 +24,34 @@ const ROOT_OWNERSHIP: OwnerAndMode = OwnerAndMode { uid: 0, gid: 0, mode: 0o111,
 const LIST: u32 = Right::Read.bit() | Right::Search.bit();
 
 /// The read-only state of one snapshot.
-pub struct SnapshotView<'a, V> {
-    past: Past<'a, V>,
+pub struct SnapshotView<'a> {
+    past: Past<'a>,
     top: InodeRow,
     /// The directories that have passed [`Self::check_listable`]. A view serves one caller.
     listable: RefCell<BTreeSet<InodeId>>,
 }
 
-impl<V> std::fmt::Debug for SnapshotView<'_, V> {
+impl std::fmt::Debug for SnapshotView<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("SnapshotView").field("directory", &self.top.inode).finish_non_exhaustive()
     }
 }
 
-impl<'a, V: View> SnapshotView<'a, V> {
+impl<'a> SnapshotView<'a> {
     /// Opens a snapshot for a caller who may search its directory at present. Queries check the past rights below it.
-    pub fn open(view: &'a V, caller: AccessContext<'_>, directory: InodeId, snapshot: SnapshotId) -> Outcome<Self> {
+    pub fn open(
+        view: &'a dyn View,
+        caller: AccessContext<'_>,
+        directory: InodeId,
+        snapshot: SnapshotId,
+    ) -> Outcome<Self> {
         let row = snapshots::require(view, directory, snapshot)?;
         caller.check_ancestors(view, directory)?;
         Ok(Self { past: Past::new(view, directory, snapshot), top: row.top, listable: RefCell::default() })
     }
 
     /// Shows the present content of a directory in the same way.
-    pub(crate) fn present(view: &'a V, caller: AccessContext<'_>, directory: InodeId) -> Outcome<Self> {
+    pub(crate) fn present(view: &'a dyn View, caller: AccessContext<'_>, directory: InodeId) -> Outcome<Self> {
         resolve::base_directory(view, caller, directory)?;
         let (top, _) = access::directory_entry(view, directory)?;
         Ok(Self { past: Past::new(view, directory, PRESENT), top, listable: RefCell::default() })
@@ -63,7 +68,7 @@ impl<'a, V: View> SnapshotView<'a, V> {
     }
 
     /// Returns the rows of the snapshot with the history of its buckets, which ordinary queries do not see.
-    pub(crate) const fn with_history(&self) -> &Past<'a, V> {
+    pub(crate) const fn with_history(&self) -> &Past<'a> {
         &self.past
     }
 
@@ -173,7 +178,7 @@ impl<'a, V: View> SnapshotView<'a, V> {
     }
 }
 
-impl<V: View> View for SnapshotView<'_, V> {
+impl View for SnapshotView<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ViewError> {
         match key.first() {
             Some(b'd') => self.directory_row(key::owner_of(key)?),

@@ -9,7 +9,7 @@ use crate::model::feed::{EventScope, ObjectChange};
 use crate::model::{
     BucketRow, DirectoryProtection, DirectoryRow, EntryRef, Error, FileData, FileVersion, InodeBody, InodeRow,
     LockChange, ObjectVersion, Outcome, PORTABLE_VERSIONS, QueryError, Rows, UsageChange, VersionError, VersionRow,
-    View, ViewError, key,
+    ViewError, key,
 };
 use crate::rules::accounting::{self, EntryCountChange};
 use crate::rules::bucket::{self, ObjectKey};
@@ -18,10 +18,7 @@ use crate::rules::versions::{self, KeyVersions, StoredVersion, lock, noncurrent_
 use crate::rules::{names, open_for_writing, protection, trash, tree, upload, xattr};
 
 /// Returns the versioning of a bucket. Without versioned buckets in the cluster it reads nothing.
-pub(crate) fn versioning_of<V: View>(
-    txn: &Transaction<'_, V>,
-    bucket: &BucketRow,
-) -> Result<Option<Versioning>, ViewError> {
+pub(crate) fn versioning_of(txn: &Transaction<'_>, bucket: &BucketRow) -> Result<Option<Versioning>, ViewError> {
     match txn.system.versioned_buckets {
         Some(_) => versions::versioning(&txn.rows, bucket.inode),
         None => Ok(None),
@@ -29,8 +26,8 @@ pub(crate) fn versioning_of<V: View>(
 }
 
 /// Makes a new file the current version of a key. Returns that version if the bucket has versioning.
-pub(crate) fn put<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn put(
+    txn: &mut Transaction<'_>,
     bucket: &BucketRow,
     key: &ObjectKey,
     row: &mut InodeRow,
@@ -57,8 +54,8 @@ pub(crate) fn put<V: View>(
 
 /// Deletes the object at a key. With versioning it adds a delete marker and returns it. Otherwise the superuser can restore the
 /// object for as long as `keep`.
-pub(crate) fn delete_current<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn delete_current(
+    txn: &mut Transaction<'_>,
     bucket: &BucketRow,
     key: &ObjectKey,
     found: Option<(EntryRef, InodeRow)>,
@@ -80,8 +77,8 @@ pub(crate) fn delete_current<V: View>(
     Ok(None)
 }
 
-fn add_marker<V: View>(
-    txn: &mut Transaction<'_, V>,
+fn add_marker(
+    txn: &mut Transaction<'_>,
     bucket: &BucketRow,
     key: &ObjectKey,
     versioning: Versioning,
@@ -107,7 +104,7 @@ fn add_marker<V: View>(
     Ok(key_versions.latest(&txn.rows)?.map(|marker| marker.version))
 }
 
-fn record_removal<V: View>(txn: &mut Transaction<'_, V>, versions: &KeyVersions, id: VersionId, scope: EventScope) {
+fn record_removal(txn: &mut Transaction<'_>, versions: &KeyVersions, id: VersionId, scope: EventScope) {
     txn.record_object_change(|| ObjectChange::Version {
         bucket: versions.bucket,
         key: versions.key.clone(),
@@ -117,8 +114,8 @@ fn record_removal<V: View>(txn: &mut Transaction<'_, V>, versions: &KeyVersions,
 }
 
 /// Deletes one version or marker permanently. If it was the latest, the next one becomes current.
-pub(crate) fn delete_version<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn delete_version(
+    txn: &mut Transaction<'_>,
     bucket: &BucketRow,
     key: &ObjectKey,
     (mut key_versions, found): (KeyVersions, StoredVersion),
@@ -146,8 +143,8 @@ pub(crate) fn delete_version<V: View>(
 }
 
 /// Empties the path of a key for a new version or marker.
-fn supersede<V: View>(
-    txn: &mut Transaction<'_, V>,
+fn supersede(
+    txn: &mut Transaction<'_>,
     key_versions: &mut KeyVersions,
     versioning: Versioning,
     bucket: &BucketRow,
@@ -178,8 +175,8 @@ fn supersede<V: View>(
 }
 
 /// Adds the row of a noncurrent version, and returns the slot for its inode.
-pub(super) fn add_row<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(super) fn add_row(
+    txn: &mut Transaction<'_>,
     key_versions: &KeyVersions,
     id: VersionId,
     file: &InodeRow,
@@ -192,8 +189,8 @@ pub(super) fn add_row<V: View>(
 }
 
 /// Moves the newest noncurrent version back to the path of its key, unless a marker hides it.
-fn promote<V: View>(
-    txn: &mut Transaction<'_, V>,
+fn promote(
+    txn: &mut Transaction<'_>,
     bucket: &BucketRow,
     key: &ObjectKey,
     key_versions: &mut KeyVersions,
@@ -219,11 +216,7 @@ fn promote<V: View>(
     Ok(count_version(txn, slot.directory, 1)?)
 }
 
-pub(super) fn remove<V: View>(
-    txn: &mut Transaction<'_, V>,
-    key_versions: &mut KeyVersions,
-    found: &StoredVersion,
-) -> Outcome<()> {
+pub(super) fn remove(txn: &mut Transaction<'_>, key_versions: &mut KeyVersions, found: &StoredVersion) -> Outcome<()> {
     match found.history {
         Some((id, _)) => {
             txn.remove(key::version(key_versions.bucket, &key_versions.key, id));
@@ -249,8 +242,8 @@ pub(super) fn remove<V: View>(
 
 /// Makes the current file of a key an immutable version, unless it is one. A file with other names is replaced by a copy that shares
 /// its blocks, so that those stay writable.
-pub(super) fn seal<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(super) fn seal(
+    txn: &mut Transaction<'_>,
     bucket: InodeId,
     slot: &EntryRef,
     row: InodeRow,
@@ -272,7 +265,7 @@ pub(super) fn seal<V: View>(
     Ok((id, sealed))
 }
 
-pub(super) fn copy<V: View>(txn: &mut Transaction<'_, V>, original: &InodeRow) -> Outcome<InodeRow> {
+pub(super) fn copy(txn: &mut Transaction<'_>, original: &InodeRow) -> Outcome<InodeRow> {
     let mut row = InodeRow { inode: txn.next_inode(), names: None, xattrs: None, ..original.clone() };
     for attribute in original.xattrs.iter().flatten() {
         let value = xattr::stored_value(&txn.rows, original, &attribute.name)?.unwrap_or_default();
@@ -290,8 +283,8 @@ pub(super) fn copy<V: View>(txn: &mut Transaction<'_, V>, original: &InodeRow) -
     Ok(row)
 }
 
-pub(super) fn relocate<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(super) fn relocate(
+    txn: &mut Transaction<'_>,
     row: &InodeRow,
     from: &EntryRef,
     to: &EntryRef,
@@ -313,11 +306,7 @@ fn change_if_listed(slot: &EntryRef, change: EntryCountChange) -> EntryCountChan
 }
 
 /// Counts a current version in the directories between it and its bucket.
-pub(super) fn count_version<V: View>(
-    txn: &mut Transaction<'_, V>,
-    directory: InodeId,
-    change: i64,
-) -> Result<(), ViewError> {
+pub(super) fn count_version(txn: &mut Transaction<'_>, directory: InodeId, change: i64) -> Result<(), ViewError> {
     let mut current = directory;
     loop {
         let mut row: DirectoryRow = txn.rows.require(&key::directory(current))?;
@@ -333,12 +322,7 @@ pub(super) fn count_version<V: View>(
 }
 
 /// Refuses a slot inside another bucket with versioning, and otherwise lets the command change versions (invariant 4).
-pub(super) fn check_own<V: View>(
-    txn: &mut Transaction<'_, V>,
-    bucket: InodeId,
-    slot: &EntryRef,
-    key: &ObjectKey,
-) -> Outcome<()> {
+pub(super) fn check_own(txn: &mut Transaction<'_>, bucket: InodeId, slot: &EntryRef, key: &ObjectKey) -> Outcome<()> {
     if protection::versioned_directory(&txn.rows, slot.directory)? != Some(bucket) {
         return Err(VersionError::InNestedBucket { place: key.show() }.into());
     }
@@ -347,14 +331,14 @@ pub(super) fn check_own<V: View>(
 }
 
 /// Refuses a file that is open for writing.
-pub(super) fn check_closed<V: View>(txn: &Transaction<'_, V>, row: &InodeRow, key: &ObjectKey) -> Outcome<()> {
+pub(super) fn check_closed(txn: &Transaction<'_>, row: &InodeRow, key: &ObjectKey) -> Outcome<()> {
     match open_for_writing::writing_session(&txn.rows, row)? {
         Some(holder) => Err(Error::LeaseHeld { place: key.show(), holder, soft_limit: None }.into()),
         None => Ok(()),
     }
 }
 
-pub(super) fn set_null<V: View>(txn: &mut Transaction<'_, V>, key_versions: &mut KeyVersions, id: Option<VersionId>) {
+pub(super) fn set_null(txn: &mut Transaction<'_>, key_versions: &mut KeyVersions, id: Option<VersionId>) {
     let row_key = key::null_version(key_versions.bucket, &key_versions.key);
     match (key_versions.null, id) {
         (_, Some(id)) => txn.put(row_key, &id),
@@ -364,7 +348,7 @@ pub(super) fn set_null<V: View>(txn: &mut Transaction<'_, V>, key_versions: &mut
     key_versions.null = id;
 }
 
-pub(super) fn next_id<V: View>(txn: &mut Transaction<'_, V>, bucket: InodeId) -> Result<VersionId, ViewError> {
+pub(super) fn next_id(txn: &mut Transaction<'_>, bucket: InodeId) -> Result<VersionId, ViewError> {
     if txn.level() < PORTABLE_VERSIONS {
         return Ok(VersionId::new(txn.next_inode().get()));
     }
@@ -377,11 +361,7 @@ pub(super) fn next_id<V: View>(txn: &mut Transaction<'_, V>, bucket: InodeId) ->
 }
 
 /// Makes all later ids of a bucket greater than this one.
-pub(super) fn record_id<V: View>(
-    txn: &mut Transaction<'_, V>,
-    bucket: InodeId,
-    id: VersionId,
-) -> Result<(), ViewError> {
+pub(super) fn record_id(txn: &mut Transaction<'_>, bucket: InodeId, id: VersionId) -> Result<(), ViewError> {
     let mut row: DirectoryRow = txn.rows.require(&key::directory(bucket))?;
     let protection = row.protection();
     row.set_protection(DirectoryProtection { last_version: protection.last_version.max(Some(id)), ..protection });
@@ -390,8 +370,8 @@ pub(super) fn record_id<V: View>(
 }
 
 /// Changes the retention or the legal hold of a version.
-pub(crate) fn change_lock<V: View>(
-    txn: &mut Transaction<'_, V>,
+pub(crate) fn change_lock(
+    txn: &mut Transaction<'_>,
     bucket: &BucketRow,
     key: &ObjectKey,
     (mut key_versions, found): (KeyVersions, StoredVersion),

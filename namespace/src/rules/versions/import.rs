@@ -37,7 +37,7 @@ pub(crate) struct BucketDirectory {
 }
 
 impl BucketDirectory {
-    fn load(view: &impl View, inode: InodeId) -> Outcome<Self> {
+    fn load(view: &dyn View, inode: InodeId) -> Outcome<Self> {
         let missing = || Error::NoSuchBucket { bucket: inode.to_string() };
         let versioning = versions::versioning(view, inode)?.ok_or_else(missing)?;
         let row = BucketRow { inode, created: Timestamp::EPOCH, layout: BucketLayout::Tree, sealing: None };
@@ -45,7 +45,7 @@ impl BucketDirectory {
     }
 
     /// Loads the bucket at a directory. Fails unless it is versioned and the caller is its owner or the superuser.
-    pub(crate) fn of_owner(view: &impl View, caller: AccessContext<'_>, inode: InodeId) -> Outcome<Self> {
+    pub(crate) fn of_owner(view: &dyn View, caller: AccessContext<'_>, inode: InodeId) -> Outcome<Self> {
         let bucket = Self::load(view, inode)?;
         caller.check_ancestors(view, inode)?;
         versions::check_bucket_owner(view, caller, inode, &bucket.place)?;
@@ -56,7 +56,7 @@ impl BucketDirectory {
         self.row.inode
     }
 
-    pub(crate) fn versions_of(&self, view: &impl View, caller: AccessContext<'_>, key: &[u8]) -> Outcome<KeyVersions> {
+    pub(crate) fn versions_of(&self, view: &dyn View, caller: AccessContext<'_>, key: &[u8]) -> Outcome<KeyVersions> {
         KeyVersions::load(view, caller, &self.row, &ObjectKey::parse(&self.place, key)?)
     }
 }
@@ -69,7 +69,7 @@ pub(crate) struct TransferredKey {
 }
 
 impl TransferredKey {
-    pub(crate) fn open<V: View>(txn: &mut Transaction<'_, V>, bucket: BucketDirectory, key: &[u8]) -> Outcome<Self> {
+    pub(crate) fn open(txn: &mut Transaction<'_>, bucket: BucketDirectory, key: &[u8]) -> Outcome<Self> {
         let key = ObjectKey::parse(&bucket.place, key)?;
         if key.is_directory {
             return Err(Error::IsDirectory { place: key.show() }.into());
@@ -86,7 +86,7 @@ impl TransferredKey {
     }
 
     /// Opens the key of the file at `place`. Returns `None` if the file is not in a versioned bucket.
-    pub(crate) fn of_file<V: View>(txn: &mut Transaction<'_, V>, place: &PathRef) -> Outcome<Option<Self>> {
+    pub(crate) fn of_file(txn: &mut Transaction<'_>, place: &PathRef) -> Outcome<Option<Self>> {
         let (slot, row) = resolve::find(&txn.rows, txn.caller, place)?;
         if row.body == InodeBody::Directory || key::is_noncurrent_name(&slot.name) {
             return Err(Error::NotAFile { place: path::show(place) }.into());
@@ -107,7 +107,7 @@ impl TransferredKey {
     /// Copies the current version into the history, and leaves its inode at the path as an unversioned file. Adds a
     /// provisional delete marker, which hides the copy if that file is removed. Does nothing if the key has no current
     /// version.
-    pub(crate) fn release<V: View>(&mut self, txn: &mut Transaction<'_, V>) -> Outcome<()> {
+    pub(crate) fn release(&mut self, txn: &mut Transaction<'_>) -> Outcome<()> {
         let Some((slot, row)) = &mut self.versions.current else { return Ok(()) };
         let Some(version) = row.version.as_deref().copied() else { return Ok(()) };
         let history_copy = changes::copy(txn, row)?;
@@ -130,7 +130,7 @@ impl TransferredKey {
 
     /// Turns the current file into a new version, as an S3 write would, unless it is a version already or versioning is
     /// suspended.
-    pub(crate) fn seal_as_new<V: View>(&mut self, txn: &mut Transaction<'_, V>) -> Outcome<()> {
+    pub(crate) fn seal_as_new(&mut self, txn: &mut Transaction<'_>) -> Outcome<()> {
         if self.current_version().is_none() && self.bucket.versioning != Versioning::Suspended {
             let lock = lock::of_new_version(txn.now, Some(self.bucket.versioning), None, &self.key)?;
             self.set_current_version(txn, None, false, lock)?;
@@ -142,12 +142,7 @@ impl TransferredKey {
     ///
     /// If that id cannot be the newest of the key, the file gets a new id if `renumbers` is set, and otherwise stays
     /// unversioned.
-    pub(crate) fn seal_as<V: View>(
-        &mut self,
-        txn: &mut Transaction<'_, V>,
-        original: FileVersion,
-        renumbers: bool,
-    ) -> Outcome<()> {
+    pub(crate) fn seal_as(&mut self, txn: &mut Transaction<'_>, original: FileVersion, renumbers: bool) -> Outcome<()> {
         versions::check_bucket_owner(&txn.rows, txn.caller, self.versions.bucket, &self.bucket.place)?;
         self.check_id(original.id)?;
         if self.current_version().is_some_and(|current| current.id < original.id) {
@@ -183,9 +178,9 @@ impl TransferredKey {
 
     /// Stores a delete marker in the history under the id of `original`. Does nothing if an object version already has
     /// that id.
-    pub(crate) fn import_marker<V: View>(
+    pub(crate) fn import_marker(
         &mut self,
-        txn: &mut Transaction<'_, V>,
+        txn: &mut Transaction<'_>,
         original: FileVersion,
         row: VersionRow,
     ) -> Outcome<()> {
@@ -201,9 +196,9 @@ impl TransferredKey {
     ///
     /// If the version exists, only its metadata is updated. Otherwise the file at `content` becomes the version, and
     /// without `content` the result is `None`. Fails if a delete marker has the same id.
-    pub(crate) fn import_file<V: View>(
+    pub(crate) fn import_file(
         &mut self,
-        txn: &mut Transaction<'_, V>,
+        txn: &mut Transaction<'_>,
         original: FileVersion,
         since: Timestamp,
         content: Option<&PathRef>,
@@ -236,7 +231,7 @@ impl TransferredKey {
 
     /// Deletes a noncurrent version or delete marker that no longer exists in the source. A version under an unexpired
     /// compliance retention is kept; other locks are ignored.
-    pub(crate) fn purge<V: View>(&mut self, txn: &mut Transaction<'_, V>, id: VersionId) -> Outcome<()> {
+    pub(crate) fn purge(&mut self, txn: &mut Transaction<'_>, id: VersionId) -> Outcome<()> {
         let Some(stored_version) =
             self.versions.find(&txn.rows, id)?.filter(|stored_version| stored_version.history.is_some())
         else {
@@ -270,9 +265,9 @@ impl TransferredKey {
 
     /// Sets the version id, null flag and lock of the current file, sealing it if necessary. If `id` is `None`, an
     /// unversioned file gets a new id. Fails if the file is missing or open for writing.
-    fn set_current_version<V: View>(
+    fn set_current_version(
         &mut self,
-        txn: &mut Transaction<'_, V>,
+        txn: &mut Transaction<'_>,
         id: Option<VersionId>,
         is_null: bool,
         lock: ObjectLock,
@@ -293,7 +288,7 @@ impl TransferredKey {
 
     /// Makes a noncurrent version current again, and removes the file at the key. Giving its id to that file instead
     /// could replace content that an object lock protects.
-    fn promote<V: View>(&mut self, txn: &mut Transaction<'_, V>, stored_version: &StoredVersion) -> Outcome<()> {
+    fn promote(&mut self, txn: &mut Transaction<'_>, stored_version: &StoredVersion) -> Outcome<()> {
         let (Some((slot, file)), Some((from, row)), Some((id, _))) =
             (self.versions.current.take(), &stored_version.file, stored_version.history)
         else {
@@ -320,9 +315,9 @@ impl TransferredKey {
     }
 
     /// Moves the unversioned file at `place` into the history as the version `original`, and returns its inode.
-    fn move_into_history<V: View>(
+    fn move_into_history(
         &self,
-        txn: &mut Transaction<'_, V>,
+        txn: &mut Transaction<'_>,
         original: FileVersion,
         since: Timestamp,
         place: &PathRef,
@@ -341,7 +336,7 @@ impl TransferredKey {
         Ok(row)
     }
 
-    fn finish_import<V: View>(&mut self, txn: &mut Transaction<'_, V>, original: FileVersion) -> Outcome<()> {
+    fn finish_import(&mut self, txn: &mut Transaction<'_>, original: FileVersion) -> Outcome<()> {
         changes::record_id(txn, self.versions.bucket, original.id)?;
         if original.is_null && !self.current_version().is_some_and(|current| current.is_null) {
             changes::set_null(txn, &mut self.versions, Some(original.id));
@@ -352,7 +347,7 @@ impl TransferredKey {
     }
 
     /// Removes the provisional delete marker, unless a noncurrent version would become the latest without it.
-    fn remove_redundant_marker<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<()> {
+    fn remove_redundant_marker(&self, txn: &mut Transaction<'_>) -> Outcome<()> {
         let newest_rows = self.versions.history(&txn.rows, 2)?;
         let Some((id, _)) = newest_rows.iter().find(|(_, row)| row.is_provisional.is_some()) else { return Ok(()) };
         let hides_version = self.versions.current.is_none()

@@ -38,14 +38,14 @@ pub(crate) struct BucketRules {
 }
 
 impl BucketRules {
-    pub(crate) fn load(view: &impl View, name: &str) -> Result<Option<Self>, ViewError> {
+    pub(crate) fn load(view: &dyn View, name: &str) -> Result<Option<Self>, ViewError> {
         let Some(row) = view.row::<LifecycleRow>(&key::lifecycle(name))? else { return Ok(None) };
         let bucket = bucket::find(view, name)?.filter(|bucket| bucket.inode == row.directory);
         Ok(bucket.map(|bucket| Self { name: name.to_owned(), bucket, rules: row.rules }))
     }
 
     /// Returns the rules of a bucket unless it is the target of a mirror.
-    pub(crate) fn load_active(view: &impl View, name: &str) -> Result<Option<Self>, ViewError> {
+    pub(crate) fn load_active(view: &dyn View, name: &str) -> Result<Option<Self>, ViewError> {
         match Self::load(view, name)? {
             Some(rules) if !standby::contains(view, rules.bucket.inode)? => Ok(Some(rules)),
             Some(_) | None => Ok(None),
@@ -55,7 +55,7 @@ impl BucketRules {
     /// Returns the action that is due for a version. A removal takes precedence.
     fn due_action(
         &self,
-        view: &impl View,
+        view: &dyn View,
         key: &ObjectKey,
         id: VersionId,
         now: Timestamp,
@@ -103,7 +103,7 @@ impl BucketRules {
 
     fn expires_noncurrent(
         &self,
-        view: &impl View,
+        view: &dyn View,
         all: &KeyVersions,
         object: &ObjectFacts<'_>,
         (id, since): (VersionId, Timestamp),
@@ -129,12 +129,7 @@ impl BucketRules {
     }
 
     /// Removes an object or changes its class, if that is still due. Returns whether the action is complete.
-    pub(crate) fn expire<V: View>(
-        &self,
-        txn: &mut Transaction<'_, V>,
-        object: &ExpiredObject,
-        keep: Duration,
-    ) -> Outcome<bool> {
+    pub(crate) fn expire(&self, txn: &mut Transaction<'_>, object: &ExpiredObject, keep: Duration) -> Outcome<bool> {
         match object {
             ExpiredObject::Upload { key, id } => {
                 let row_key = key::upload(self.bucket.inode, key, *id);
@@ -191,11 +186,7 @@ enum WalkPosition {
 
 impl LifecycleWalk {
     /// Returns a bucket and the expired objects in its next page, or `None` at the end of the walk.
-    pub fn step(
-        &mut self,
-        view: &impl View,
-        now: Timestamp,
-    ) -> Result<Option<(String, Vec<ExpiredObject>)>, ViewError> {
+    pub fn step(&mut self, view: &dyn View, now: Timestamp) -> Result<Option<(String, Vec<ExpiredObject>)>, ViewError> {
         if let Some(last) = self.unfinished.take() {
             return match self.continue_transition(view, last, now) {
                 Ok(step) => Ok(Some((self.bucket.clone(), step.into_iter().collect()))),
@@ -226,7 +217,7 @@ impl LifecycleWalk {
     /// Returns the next step of a transition, unless the last one had no effect.
     fn continue_transition(
         &mut self,
-        view: &impl View,
+        view: &dyn View,
         (key, version, last): (Vec<u8>, VersionId, u64),
         now: Timestamp,
     ) -> Outcome<Option<ExpiredObject>> {
@@ -243,7 +234,7 @@ impl LifecycleWalk {
 
     fn versions(
         &mut self,
-        view: &impl View,
+        view: &dyn View,
         rules: &BucketRules,
         (after, after_version): (&[u8], Option<VersionId>),
         now: Timestamp,
@@ -280,7 +271,7 @@ impl LifecycleWalk {
 
     fn uploads(
         &mut self,
-        view: &impl View,
+        view: &dyn View,
         rules: &BucketRules,
         after: Option<(Vec<u8>, InodeId)>,
         now: Timestamp,

@@ -33,7 +33,7 @@ pub struct VersionPage {
 
 /// Returns one page of versions. With `after_version`, it begins with the older versions of the key `query.after`.
 pub fn list(
-    view: &impl View,
+    view: &dyn View,
     caller: AccessContext<'_>,
     name: &str,
     query: &KeyQuery<'_>,
@@ -76,8 +76,8 @@ pub fn list(
     Ok(VersionPage { items, resume })
 }
 
-struct VersionMerge<'a, V> {
-    view: &'a V,
+struct VersionMerge<'a> {
+    view: &'a dyn View,
     bucket: InodeId,
     query: &'a KeyQuery<'a>,
     /// The version rows that are not in `rows` yet.
@@ -87,7 +87,7 @@ struct VersionMerge<'a, V> {
     max: usize,
 }
 
-impl<V: View> VersionMerge<'_, V> {
+impl VersionMerge<'_> {
     /// Returns whether there are more items than fit in a page, which proves that another page follows.
     fn is_full(&self) -> bool {
         self.items.len() > self.max

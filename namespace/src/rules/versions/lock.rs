@@ -4,7 +4,7 @@ use types::Timestamp;
 use types::versioning::{ObjectLock, Retention, RetentionMode, Versioning};
 
 use crate::model::named_key::{NamedKeyRow, NamedKeyState};
-use crate::model::{BucketRow, FileVersion, InodeRow, Outcome, VersionError, View, key};
+use crate::model::{BucketRow, FileVersion, InodeRow, Outcome, VersionError, key};
 use crate::rules::bucket::ObjectKey;
 use crate::rules::transaction::Transaction;
 use crate::rules::versions;
@@ -28,8 +28,8 @@ pub(super) fn of_new_version(
 }
 
 /// Refuses to delete a version that is locked.
-pub(super) fn check_deletion<V: View>(
-    txn: &Transaction<'_, V>,
+pub(super) fn check_deletion(
+    txn: &Transaction<'_>,
     bucket: &BucketRow,
     key: &ObjectKey,
     lock: ObjectLock,
@@ -47,11 +47,7 @@ pub(crate) fn is_locked(lock: ObjectLock, now: Timestamp) -> bool {
 }
 
 /// Sets the version of a file, including its lock. A lock aborts a running destruction of the file's encryption key.
-pub(super) fn set_version<V: View>(
-    txn: &mut Transaction<'_, V>,
-    row: &mut InodeRow,
-    version: FileVersion,
-) -> Outcome<()> {
+pub(super) fn set_version(txn: &mut Transaction<'_>, row: &mut InodeRow, version: FileVersion) -> Outcome<()> {
     row.version = Some(Box::new(version));
     if let Some(id) = row.encryption_key().filter(|_| is_locked(version.lock, txn.now)) {
         let named_key = NamedKeyRow::load(&txn.rows, id)?;
@@ -63,8 +59,8 @@ pub(super) fn set_version<V: View>(
 }
 
 /// Refuses to end or weaken a retention that is in force.
-pub(super) fn check_release<V: View>(
-    txn: &Transaction<'_, V>,
+pub(super) fn check_release(
+    txn: &Transaction<'_>,
     bucket: &BucketRow,
     key: &ObjectKey,
     retention: Option<Retention>,

@@ -14,7 +14,7 @@ use crate::rules::versions::{KeyVersions, changes};
 use crate::rules::{open_for_writing, protection};
 
 /// Begins with the first keys of a bucket.
-pub(crate) fn begin<V: View>(txn: &mut Transaction<'_, V>, name: &str, bucket: BucketRow) -> Outcome<()> {
+pub(crate) fn begin(txn: &mut Transaction<'_>, name: &str, bucket: BucketRow) -> Outcome<()> {
     if txn.level() >= SealingProgress::SINCE {
         let sealing = Some(SealingProgress { next_inode: txn.system.next_inode, after: Vec::new() });
         step(txn, name, BucketRow { sealing, ..bucket })?;
@@ -23,7 +23,7 @@ pub(crate) fn begin<V: View>(txn: &mut Transaction<'_, V>, name: &str, bucket: B
 }
 
 /// Seals the next objects of a bucket, and returns whether more may follow.
-pub(crate) fn step<V: View>(txn: &mut Transaction<'_, V>, name: &str, mut bucket: BucketRow) -> Outcome<bool> {
+pub(crate) fn step(txn: &mut Transaction<'_>, name: &str, mut bucket: BucketRow) -> Outcome<bool> {
     let Some(SealingProgress { next_inode, after }) = bucket.sealing.take() else { return Ok(false) };
     let query = KeyQuery { prefix: b"", delimiter: b"", after: &after, max: MAX_SEALED };
     let page = key_listing::list(&txn.rows, AccessContext::SYSTEM, name, &query)?;
@@ -44,7 +44,7 @@ pub(crate) fn step<V: View>(txn: &mut Transaction<'_, V>, name: &str, mut bucket
 }
 
 /// Files that are being written, or that have hard links, belong to another interface and stay ordinary files.
-fn is_older_object(view: &impl View, row: &InodeRow, next_inode: InodeId) -> Result<bool, ViewError> {
+fn is_older_object(view: &dyn View, row: &InodeRow, next_inode: InodeId) -> Result<bool, ViewError> {
     let is_plain_file = matches!(row.body, InodeBody::File(_)) && row.version.is_none() && row.names.is_none();
     if !is_plain_file || row.inode >= next_inode || open_for_writing::writing_session(view, row)?.is_some() {
         return Ok(false);
@@ -54,7 +54,7 @@ fn is_older_object(view: &impl View, row: &InodeRow, next_inode: InodeId) -> Res
 }
 
 /// Returns the names of the buckets in which objects remain to be sealed.
-pub fn unsealed_buckets(view: &impl View) -> Result<Vec<String>, ViewError> {
+pub fn unsealed_buckets(view: &dyn View) -> Result<Vec<String>, ViewError> {
     let mut names = Vec::new();
     if view.system()?.is_some_and(|system| system.versioned_buckets.is_some()) {
         for (key, value) in view.page(&key::buckets(), usize::MAX)? {

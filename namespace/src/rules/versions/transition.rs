@@ -31,7 +31,7 @@ pub(super) struct ExtentPage {
 
 impl DueTransition {
     pub(super) fn find(
-        view: &impl View,
+        view: &dyn View,
         rules: &[LifecycleRule],
         (all, found): (&KeyVersions, &StoredVersion),
         object: &ObjectFacts<'_>,
@@ -58,7 +58,7 @@ impl DueTransition {
     }
 
     /// Returns the first page from `offset` on that has a block of another class, or else the last page.
-    pub(super) fn next_page(self, view: &impl View, mut offset: u64) -> Result<ExtentPage, ViewError> {
+    pub(super) fn next_page(self, view: &dyn View, mut offset: u64) -> Result<ExtentPage, ViewError> {
         loop {
             let (extents, next) = classes::extents_from(view, self.inode, offset, MAX_RECLASSIFIED)?;
             let page = ExtentPage { offset, extents: extents.len(), is_last: next.is_none() };
@@ -73,7 +73,7 @@ impl DueTransition {
     }
 
     /// Changes the page at `offset`. Returns whether it was the last one.
-    pub(super) fn apply<V: View>(self, txn: &mut Transaction<'_, V>, offset: u64) -> Result<bool, ViewError> {
+    pub(super) fn apply(self, txn: &mut Transaction<'_>, offset: u64) -> Result<bool, ViewError> {
         let (extents, next) = classes::extents_from(&txn.rows, self.inode, offset, MAX_RECLASSIFIED)?;
         if next.is_some() {
             classes::change_blocks(txn, extents.iter().map(|extent| extent.block), Some(self.class))?;

@@ -14,7 +14,7 @@ use crate::command::{
 use crate::delegation::{Delegation, DelegationGuard};
 use crate::journal::{self, JournalRecord};
 use crate::model::limits::MAX_JOURNALS;
-use crate::model::{ContentTerms, Edit, MemoryView, OwnerAndMode, Principal, Quota};
+use crate::model::{ContentTerms, Edit, OwnerAndMode, Principal, Quota};
 use crate::restore;
 
 const TERMS: ContentTerms = ContentTerms { mtime: None, clear_suid: false, grace_nanos: 0, inline_max: ByteSize::ZERO };
@@ -124,7 +124,7 @@ impl JournalWriter {
         })
     }
 
-    fn blocks(&self, session: Option<SessionId>, query: impl Fn(&DelegationGuard<'_, MemoryView>)) -> Vec<Delegation> {
+    fn blocks(&self, session: Option<SessionId>, query: impl Fn(&DelegationGuard<'_>)) -> Vec<Delegation> {
         let guard = DelegationGuard::new(&self.cluster.state).expect("readable");
         query(&guard);
         guard.conflicts(session, &[]).expect("readable")
@@ -153,8 +153,7 @@ fn other_sessions_wait_for_a_journal() {
     let held = Delegation { directory: writer.block.inode(), session: writer.session };
     for is_linked in [false, true] {
         for (path, conflicts) in [("/d/f", true), ("/d/other", false), ("/d", false), ("/e/link", is_linked)] {
-            let stat =
-                |view: &DelegationGuard<'_, MemoryView>| drop(query::stat(view, AccessContext::SYSTEM, &at(path)));
+            let stat = |view: &DelegationGuard<'_>| drop(query::stat(view, AccessContext::SYSTEM, &at(path)));
             assert_eq!(writer.blocks(Some(other), stat), Vec::from_iter(conflicts.then_some(held)), "{path}");
             assert_eq!(writer.blocks(Some(writer.session), stat), [], "{path}");
         }

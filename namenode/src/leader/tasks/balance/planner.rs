@@ -59,7 +59,7 @@ impl MovePlanner {
     /// Reads one more page, and returns the batch once it is complete.
     pub(crate) fn step(
         &mut self,
-        state: &impl View,
+        state: &dyn View,
         datanodes: &DatanodeRegistry,
         threshold_permille: u32,
     ) -> Result<Option<MoveBatch>, ViewError> {
@@ -117,7 +117,7 @@ impl MovePlanner {
 
     fn compute_usage(
         &mut self,
-        state: &impl View,
+        state: &dyn View,
         datanodes: &DatanodeRegistry,
         threshold_permille: u32,
     ) -> Result<(), ViewError> {

@@ -77,7 +77,7 @@ impl CodingPass {
         self.obstacles.entry((plan.goal.class, obstacle)).or_default().add(blocks, plan.bytes);
     }
 
-    fn read_page(&mut self, state: &impl View) -> Result<Vec<(BlockId, BlockRow)>, ViewError> {
+    fn read_page(&mut self, state: &dyn View) -> Result<Vec<(BlockId, BlockRow)>, ViewError> {
         let Some(candidates) = &mut self.candidates else {
             let page = query::blocks(state, self.after, PAGE)?;
             self.after = page.last().map(|(block, _)| *block);
@@ -93,7 +93,7 @@ impl CodingPass {
     }
 
     /// Reads one page, and returns the stripes of the windows that it fills or ends.
-    pub(super) fn advance(&mut self, state: &impl View, facts: &ClusterFacts) -> Result<Vec<StripePlan>, ViewError> {
+    pub(super) fn advance(&mut self, state: &dyn View, facts: &ClusterFacts) -> Result<Vec<StripePlan>, ViewError> {
         let started = Instant::now();
         let page = self.read_page(state)?;
         for (block, row) in page.iter().filter(|(_, row)| row.state == BlockState::Committed && row.stripe.is_none()) {

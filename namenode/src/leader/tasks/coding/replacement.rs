@@ -96,7 +96,7 @@ impl Replacement {
         self.deadline = Some(Instant::now());
     }
 
-    pub(super) fn state(&self, state: &impl View, facts: &ClusterFacts) -> Result<ReplacementState, ViewError> {
+    pub(super) fn state(&self, state: &dyn View, facts: &ClusterFacts) -> Result<ReplacementState, ViewError> {
         match self.deadline {
             None => return Ok(ReplacementState::Waiting),
             Some(deadline) if Instant::now() >= deadline => return Ok(ReplacementState::Failed),

@@ -81,7 +81,7 @@ impl CompactionPass {
     }
 
     /// Returns the next extents, and whether they are the last.
-    fn read_page(&mut self, state: &impl View) -> Result<(Vec<(InodeId, JoinedExtent)>, bool), ViewError> {
+    fn read_page(&mut self, state: &dyn View) -> Result<(Vec<(InodeId, JoinedExtent)>, bool), ViewError> {
         let Some(files) = &self.files else {
             let page = query::all_extents(state, self.after, PAGE)?;
             let is_last = page.len() < PAGE;
@@ -99,7 +99,7 @@ impl CompactionPass {
     }
 
     /// Reads one page, and returns the runs that end in it.
-    pub(super) fn advance(&mut self, state: &impl View) -> Result<Vec<(RunKind, ExtentRun)>, ViewError> {
+    pub(super) fn advance(&mut self, state: &dyn View) -> Result<Vec<(RunKind, ExtentRun)>, ViewError> {
         let started = Instant::now();
         let (page, is_last) = self.read_page(state)?;
         self.after = page.last().map(|(inode, extent)| (*inode, extent.offset));

@@ -72,7 +72,7 @@ pub(super) fn closed_file(ctx: &LeaderContext, inode: InodeId) -> Result<Option<
     }
 }
 
-fn new_cipher(ctx: &LeaderContext, state: &impl View, key: KeyId) -> Result<Cipher, JoinObstacle> {
+fn new_cipher(ctx: &LeaderContext, state: &dyn View, key: KeyId) -> Result<Cipher, JoinObstacle> {
     let active = VersionedKey::usable(state, &*ctx.datanodes.keyring, key, None)??;
     Ok(Cipher::new(key, active.version, random_salt()))
 }
@@ -80,7 +80,7 @@ fn new_cipher(ctx: &LeaderContext, state: &impl View, key: KeyId) -> Result<Ciph
 /// Returns the key of a block, or `None` if the block is plaintext.
 pub(super) fn block_key(
     ctx: &LeaderContext,
-    state: &impl View,
+    state: &dyn View,
     cipher: Option<Cipher>,
 ) -> Result<Option<v1::BlockKey>, JoinObstacle> {
     let Some(cipher) = cipher else { return Ok(None) };
@@ -132,7 +132,7 @@ type Pieces = (Vec<v1::GatherPiece>, Vec<BlockRow>);
 /// Returns the pieces of a run with their sources and keys.
 fn locate_pieces(
     ctx: &LeaderContext,
-    state: &impl View,
+    state: &dyn View,
     run: &ExtentRun,
     facts: &ClusterFacts,
 ) -> Result<Pieces, JoinObstacle> {

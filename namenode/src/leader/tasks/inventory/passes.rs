@@ -50,7 +50,7 @@ impl DigestPass {
     }
 
     /// Subtracts one page of blocks from the digests. Returns whether the pass is finished.
-    pub(super) fn advance(&mut self, state: &impl View) -> Result<bool, ViewError> {
+    pub(super) fn advance(&mut self, state: &dyn View) -> Result<bool, ViewError> {
         let page = self.cursor.next_blocks(state, PAGE)?;
         for (block, row) in &page {
             let stored = Stored { block: *block, generation: row.generation, length: row.length };
@@ -105,7 +105,7 @@ fn stored_replicas(row: &BlockRow) -> impl Iterator<Item = &BlockLocation> {
 
 impl CollectionPass {
     /// Reads one page of blocks or pending deletions. Returns whether the pass is finished.
-    pub(super) fn advance(&mut self, state: &impl View) -> Result<bool, ViewError> {
+    pub(super) fn advance(&mut self, state: &dyn View) -> Result<bool, ViewError> {
         if !self.cursor.is_finished() {
             self.read_blocks(state)?;
         } else if let Some(storage) = self.removals.last().copied() {
@@ -114,7 +114,7 @@ impl CollectionPass {
         Ok(self.cursor.is_finished() && self.removals.is_empty())
     }
 
-    fn read_blocks(&mut self, state: &impl View) -> Result<(), ViewError> {
+    fn read_blocks(&mut self, state: &dyn View) -> Result<(), ViewError> {
         let page = self.cursor.next_blocks(state, PAGE)?;
         for (block, row) in &page {
             let bucket = Bucket::of(*block);
@@ -131,7 +131,7 @@ impl CollectionPass {
 
     /// Reads one page of pending deletions. This must follow the blocks: a replica that was listed then may since have
     /// been scheduled for deletion and left the disk.
-    fn read_removals(&mut self, state: &impl View, storage: StorageId) -> Result<(), ViewError> {
+    fn read_removals(&mut self, state: &dyn View, storage: StorageId) -> Result<(), ViewError> {
         let page = query::removals(state, storage, self.last_removal.as_ref(), PAGE)?;
         for removal in &page {
             if let Some(expected_bucket) = self.expected.get_mut(&(storage, Bucket::of(removal.block))) {

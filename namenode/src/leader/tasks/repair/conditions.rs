@@ -74,7 +74,7 @@ impl ConditionMonitor {
     pub(super) fn poll(
         &mut self,
         ctx: &LeaderContext,
-        state: &impl View,
+        state: &dyn View,
         mut leaving: BTreeSet<NodeId>,
     ) -> Result<ScanConditions, ViewError> {
         let Topology { health, repair, delayed, outages, version, .. } = &*ctx.datanodes.topology();

@@ -102,7 +102,7 @@ impl RepairPlanner {
     }
 
     /// Orders repairs from the backlog until the queue is full. Returns whether it ran out of time for this step.
-    pub(super) fn serve_backlog(&mut self, round: &mut RepairRound<'_>, state: &impl View) -> Result<bool, ViewError> {
+    pub(super) fn serve_backlog(&mut self, round: &mut RepairRound<'_>, state: &dyn View) -> Result<bool, ViewError> {
         let deadline = Instant::now() + BACKLOG_TIME;
         while let Some(block) = self.backlog.pop_if(|urgency| !round.is_suspended && round.ctx.may_copy(urgency)) {
             // The block may have been deferred earlier in this round, so allow it to be planned again.
@@ -118,7 +118,7 @@ impl RepairPlanner {
     fn plan_all(
         &mut self,
         round: &mut RepairRound<'_>,
-        state: &impl View,
+        state: &dyn View,
         blocks: impl IntoIterator<Item = BlockId>,
         mut stripes: BTreeSet<StripeId>,
     ) -> Result<(), ViewError> {

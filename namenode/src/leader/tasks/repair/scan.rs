@@ -66,7 +66,7 @@ impl Scan {
         &mut self,
         round: &mut RepairRound<'_>,
         planner: &mut RepairPlanner,
-        state: &impl View,
+        state: &dyn View,
         surveyed: &BTreeSet<StorageId>,
     ) -> Result<(), ViewError> {
         let started = Instant::now();

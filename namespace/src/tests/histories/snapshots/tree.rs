@@ -35,7 +35,7 @@ pub(super) fn by_inode(inode: InodeId) -> PathRef {
 }
 
 impl Tree {
-    pub(super) fn read(view: &impl View, top: InodeId) -> Self {
+    pub(super) fn read(view: &dyn View, top: InodeId) -> Self {
         let mut nodes = BTreeMap::new();
         let mut left = vec![top];
         while let Some(inode) = left.pop() {
@@ -87,7 +87,7 @@ impl Tree {
 }
 
 impl ModelInode {
-    fn read(view: &impl View, inode: InodeId) -> Self {
+    fn read(view: &dyn View, inode: InodeId) -> Self {
         let place = by_inode(inode);
         let stated = query::stat(view, AccessContext::SYSTEM, &place).expect("the inode is linked");
         let attributes = Attributes { atime: Timestamp::EPOCH, writing: false, allows_snapshots: None, ..stated };
@@ -112,7 +112,7 @@ impl ModelInode {
 }
 
 /// Reads a file in two halves, so that a range begins inside an extent.
-fn content(view: &impl View, place: &PathRef, length: u64) -> Vec<ModelByte> {
+fn content(view: &dyn View, place: &PathRef, length: u64) -> Vec<ModelByte> {
     let mut bytes = vec![ModelByte::Value(0); length as usize];
     for half in [0..length / 2, length / 2..length] {
         match query::open(view, AccessContext::SYSTEM, place, half.start, half.end - half.start)
