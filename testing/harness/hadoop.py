@@ -8,6 +8,7 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from typing import Any
 from xml.sax.saxutils import escape
 
 from harness.cluster import Cluster
@@ -128,9 +129,9 @@ class HdfsCluster(Cluster):
 
     def __init__(
         self, ashlar: str, root: Path, nodes: int, gateways: int, settings: str = "", keys: bool = False, datanodes: int = 0,
-        in_namenodes: bool = False, redirects: bool = True,
+        in_namenodes: bool = False, redirects: bool = True, **options: Any,
     ) -> None:
-        super().__init__(ashlar, root, nodes, keys=keys, datanodes=datanodes)
+        super().__init__(ashlar, root, nodes, keys=keys, datanodes=datanodes, **options)
         self.nodes = nodes
         separate = {f"hd{number + 1}": reserve_ports() for number in range(gateways)}
         embedded = {f"nn{number + 1}": reserve_ports() for number in range(nodes) if in_namenodes}
