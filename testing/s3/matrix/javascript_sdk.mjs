@@ -1,4 +1,4 @@
-// The SDK for JavaScript against a gateway: put, get, list, in parts, delete, compared. Called by s3-matrix.py.
+// The SDK for JavaScript against a gateway: put, get, list, in parts, delete, compared. Called by test_clients.py.
 
 import assert from "node:assert";
 import { randomBytes } from "node:crypto";
