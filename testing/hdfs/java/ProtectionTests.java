@@ -16,7 +16,7 @@ import org.junit.Before;
 import org.junit.BeforeClass;
 import org.junit.Test;
 
-/** Clients with integrity or privacy, at two gateways. protection.py records their traffic and searches it for the marker. */
+/** Clients with integrity or privacy, at two gateways. test_protection.py records their traffic and searches it for the marker. */
 public class ProtectionTests extends Fixture {
     static final String MARKER = "confidential-marker";
     private static final byte[] CONTENT = MARKER.repeat(70_000).getBytes();

@@ -16,7 +16,7 @@ import org.apache.hadoop.security.UserGroupInformation;
  */
 public class RandomCalls {
     private static final Path TOP = new Path("/random");
-    /** comparison.py gives them their groups. */
+    /** test_comparison.py gives them their groups. */
     private static final String[] USERS = {"root", "ann", "ben", "cat"};
     private static final String[] GROUPS = {"staff", "users", "audio"};
     private static final String[] MODES = {"777", "1777", "775", "1770", "755", "750", "711", "700", "666", "664", "644", "444"};

@@ -14,7 +14,7 @@ import org.junit.Before;
 import org.junit.Test;
 import org.junit.function.ThrowingRunnable;
 
-/** Encryption zones. zones.py creates the keys, an encrypted /user, and /locked/file under a disabled key. */
+/** Encryption zones. test_zones.py creates the keys, an encrypted /user, and /locked/file under a disabled key. */
 public class ZoneTests extends Fixture {
     private final byte[] content = random(MIB + 1000);
     private FileSystem web;

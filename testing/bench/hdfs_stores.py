@@ -1,4 +1,4 @@
-"""The clusters of Ashlar and HDFS that benchmark.py compares."""
+"""The clusters of Ashlar and HDFS that hdfs_benchmark.py compares."""
 
 import os
 import re
@@ -9,8 +9,8 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from cluster import role_of
-from hadoop import HdfsCluster, real_hdfs
+from harness.cluster import role_of
+from harness.hadoop import HdfsCluster, real_hdfs
 
 REPLICAS = 3
 # The digit is the number of synced copies of the metadata log.

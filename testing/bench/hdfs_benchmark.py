@@ -12,9 +12,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import tables
-from benchmark_stores import ALL_STORES, REPLICAS, STORES, HdfsStore, start_store
-from hadoop import Hadoop, RunWorkload
-from results import Measurement, report
+from harness.hadoop import Hadoop, RunWorkload
+from harness.results import Measurement, report
+from hdfs_stores import ALL_STORES, REPLICAS, STORES, HdfsStore, start_store
 
 FILES = 3000
 SMALL_FILES = 384
@@ -160,3 +160,7 @@ def benchmark(ashlar: str, scratch: Path, *options: str) -> None:
         results = comparison.results()
         results += [report("peak memory of the gateway", "MiB", [peak], case=f"{comparison.streams} streams", column=name) for name, peak in peaks.items()]
     print(tables.comparison(results), tables.cpu_by_role(results), sep="\n", end="", file=sys.stderr)
+
+
+if __name__ == "__main__":
+    benchmark(sys.argv[1], Path(sys.argv[2]), *sys.argv[3:])

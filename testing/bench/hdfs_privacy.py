@@ -3,13 +3,14 @@
 The three take turns, and each stores three replicas."""
 
 import os
+import sys
 from collections import defaultdict
 from contextlib import ExitStack
 from pathlib import Path
 
-import kdc
-from hadoop import SUPERUSER, Hadoop, HdfsCluster, real_hdfs
-from results import report
+from harness import kdc
+from harness.hadoop import SUPERUSER, Hadoop, HdfsCluster, real_hdfs
+from harness.results import report
 
 PRINCIPAL = f"nn/localhost@{kdc.REALM}"
 LEVELS = ["authentication", "privacy"]
@@ -54,3 +55,7 @@ def privacy_benchmark(ashlar: str, scratch: Path) -> None:
             report(metric, "MiB/s", values[WARM_UP_ROUNDS:])
             if not metric.endswith("HDFS"):
                 report(f"{metric}, CPU time of the gateway", "us/MiB", gateway_times[metric][WARM_UP_ROUNDS:])
+
+
+if __name__ == "__main__":
+    privacy_benchmark(sys.argv[1], Path(sys.argv[2]))

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from hadoop import TOOLS
-from ports import reserve_ports
-from stores import wait_until
+from harness.commands import TOOLS
+from harness.ports import reserve_ports
+from harness.wait import wait_until
 
 REALM = "ASHLAR.TEST"
 PROGRAMS = TOOLS / "hdfs-debian/usr"
