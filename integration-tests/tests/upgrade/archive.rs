@@ -7,9 +7,11 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use integration_tests::{ClusterOptions, Release, TestCluster, binary, host_address, until};
 use serde_json::Value;
+use tokio::sync::OnceCell;
 use walkdir::WalkDir;
 
 use crate::object_gateway::S3Client;
+use crate::peers::ArchivePeers;
 use crate::web_routes::Servers;
 
 pub(crate) const NAMENODES: [&str; 3] = ["nn1", "nn2", "nn3"];
@@ -23,6 +25,11 @@ const SECRET_KEY: &str = "golden-secret-of-root-for-tests-only";
 const S3_OFFSET: u16 = 20;
 const HDFS_OFFSET: u16 = 21;
 
+/// Returns the generated content with this label, which most files have in the archives from 0.3.0 on.
+pub(crate) fn archived_content(label: &str, length: usize) -> Vec<u8> {
+    (0..).flat_map(|number| format!("{number:06} of {label}\n").repeat(100).into_bytes()).take(length).collect()
+}
+
 /// The data directories and configuration files of a released cluster.
 #[derive(Debug)]
 pub(crate) struct Archive {
@@ -35,6 +42,8 @@ pub(crate) struct Archive {
     address: String,
     /// The port of the first namenode.
     first_port: u16,
+    /// The servers that the nodes of 0.4.0 contact, which is why that archive must outlive its cluster.
+    peers: OnceCell<ArchivePeers>,
 }
 
 impl Archive {
@@ -44,9 +53,17 @@ impl Archive {
             Release::V0_1 => (22000, 4, "golden"),
             Release::V0_2 => (23000, 4, "golden"),
             Release::V0_3 => (24000, 5, "versions"),
+            Release::V0_4 => (25000, 5, "versions"),
             _ => panic!("the archive of {release:?} is not described"),
         };
-        Self { release, datanodes: &DATANODES[..datanodes], bucket, address: host_address(host), first_port }
+        Self {
+            release,
+            datanodes: &DATANODES[..datanodes],
+            bucket,
+            address: host_address(host),
+            first_port,
+            peers: OnceCell::new(),
+        }
     }
 
     /// Unpacks the archive without starting any node.
@@ -57,6 +74,20 @@ impl Archive {
             ..ClusterOptions::default()
         };
         TestCluster::prepared(options, |root| self.extract(root))
+    }
+
+    /// Unpacks the archive, and starts the servers that its nodes will contact.
+    pub(crate) async fn unpack_with_peers(&self, program: &Path) -> Result<TestCluster> {
+        let cluster = self.unpack(program)?;
+        if self.release == Release::V0_4 {
+            ensure!(!self.peers.initialized(), "the archive is already in use");
+            self.peers.set(ArchivePeers::start(&cluster.root()).await?)?;
+        }
+        Ok(cluster)
+    }
+
+    pub(crate) fn peers(&self) -> Result<&ArchivePeers> {
+        self.peers.get().context("the archive has no running peers")
     }
 
     fn extract(&self, root: &Path) -> Result<()> {
@@ -78,7 +109,7 @@ impl Archive {
 
     /// Unpacks the archive, and starts its nodes and gateway with a mix of two binaries.
     pub(crate) async fn open(&self, first: &Path, second: &Path) -> Result<TestCluster> {
-        let mut cluster = self.unpack(first)?;
+        let mut cluster = self.unpack_with_peers(first).await?;
         for name in SECOND {
             cluster.install(name, second);
         }
@@ -86,7 +117,7 @@ impl Archive {
             cluster.spawn(name)?;
         }
         self.until_settled(&cluster).await?;
-        if self.release == Release::V0_3 {
+        if self.release.level >= 3 {
             // The first request for this file makes the leader replay the write journal of a dead mount.
             cluster.ashlar(&["fs", "stat", "/journal/file"])?;
             self.until_settled(&cluster).await?;
@@ -130,7 +161,7 @@ impl Archive {
     }
 
     pub(crate) fn s3_client(&self) -> Result<S3Client> {
-        Ok(S3Client { gateway: self.gateway()?, access_key: ACCESS_KEY, secret_key: SECRET_KEY })
+        Ok(S3Client { gateway: self.gateway()?, access_key: ACCESS_KEY.to_owned(), secret_key: SECRET_KEY.to_owned() })
     }
 
     pub(crate) fn http_servers(&self, cluster: &TestCluster) -> Result<Servers> {

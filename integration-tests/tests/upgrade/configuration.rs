@@ -35,8 +35,20 @@ fn released_settings(release: Release, role: &str, root: &Path) -> Result<Settin
 /// Writes the configuration file of a role.
 fn write(settings: &Settings, role: &str, root: &Path) -> Result<PathBuf> {
     let file = root.join(format!("all-{role}.toml"));
-    let lines = settings.iter().map(|(key, value)| Ok(format!("{key} = {}\n", toml::Value::try_from(value)?)));
-    std::fs::write(&file, lines.collect::<Result<String>>()?)?;
+    let mut text = String::new();
+    let mut provider = String::new();
+    for (key, value) in settings {
+        let value = toml::Value::try_from(value)?;
+        // `check-config` numbers the tables of this array, which a dotted key of TOML cannot express.
+        match key.strip_prefix("namenode.oidc.0.") {
+            Some(key) => provider += &format!("{key} = {value}\n"),
+            None => text += &format!("{key} = {value}\n"),
+        }
+    }
+    if !provider.is_empty() {
+        text += &format!("[[namenode.oidc]]\n{provider}");
+    }
+    std::fs::write(&file, text)?;
     Ok(file)
 }
 
@@ -63,7 +75,9 @@ fn settings_of_all_releases_are_read_with_the_same_values() -> Result<()> {
 fn compare_settings(release: Release) -> Result<()> {
     let archive = Archive::new(release, 108).unpack(binary())?;
     let root = archive.root();
-    for role in ["namenode", "datanode", "s3"].into_iter().chain((release.level >= 3).then_some("hdfs")) {
+    for entry in std::fs::read_dir(release.file("configuration"))? {
+        let path = entry?.path();
+        let role = path.file_stem().and_then(|name| name.to_str()).context("path is not UTF-8")?;
         let settings = released_settings(release, role, &root)?;
         let actual = read(&write(&settings, role, &root)?, None)?;
         for (key, value) in &settings {

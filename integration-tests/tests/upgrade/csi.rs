@@ -1,6 +1,8 @@
 //! Kubernetes keeps the ids of volumes and snapshots, so the driver of each version must accept the other version's
 //! ids.
 
+use std::collections::HashMap;
+
 use anyhow::{Context, Result, ensure};
 use integration_tests::{Release, binary};
 use prost::Message;
@@ -9,7 +11,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 use tonic_prost::ProstCodec;
 
-use crate::archive::Archive;
+use crate::archive::{Archive, archived_content};
 use crate::inventory::ClusterObserver;
 use crate::server::ServerProcess;
 
@@ -55,6 +57,8 @@ struct CreateVolume {
     capacity: Number,
     #[prost(message, required, tag = "3")]
     capability: Capability,
+    #[prost(map = "string, string", tag = "4")]
+    parameters: HashMap<String, String>,
     #[prost(message, optional, tag = "6")]
     source: Option<ContentSource>,
 }
@@ -104,10 +108,22 @@ impl Driver {
     }
 
     async fn volume(&self, name: &str, bytes: i64, snapshot: Option<&str>) -> Result<Resource> {
+        self.volume_with(name, bytes, snapshot, &[]).await
+    }
+
+    /// Creates a volume with the parameters of a StorageClass.
+    async fn volume_with(
+        &self,
+        name: &str,
+        bytes: i64,
+        snapshot: Option<&str>,
+        parameters: &[(&str, &str)],
+    ) -> Result<Resource> {
         let request = CreateVolume {
             name: name.to_owned(),
             capacity: Number { value: bytes },
             capability: Capability { mount: (), access_mode: Number { value: MANY_WRITERS } },
+            parameters: parameters.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect(),
             source: snapshot.map(|id| ContentSource { snapshot: Id { id: id.to_owned() } }),
         };
         Ok(self.call::<CreateResponse>("Controller/CreateVolume", request).await?.resource)
@@ -150,6 +166,17 @@ async fn use_archived_volumes(driver: &Driver, observer: &ClusterObserver<'_>) -
     driver.delete("Snapshot", "of-first").await
 }
 
+/// Checks that the driver recognizes the volume of 0.4.0 by its recorded parameters.
+pub(crate) async fn use_encrypted_volume(observer: &ClusterObserver<'_>) -> Result<()> {
+    let driver = Driver::start(observer, "csi.sock").await?;
+    let parameters = |key| [("key", key), ("replication", "2"), ("storageClass", "STANDARD")];
+    let other_key = driver.volume_with("first", CAPACITY, None, &parameters("main")).await;
+    let code = other_key.as_ref().err().and_then(|error| error.downcast_ref().map(Status::code));
+    ensure!(code == Some(Code::AlreadyExists), "{other_key:?}");
+    let file = file_of(&driver.volume_with("first", CAPACITY, None, &parameters("chosen")).await?.id);
+    observer.ensure_content(&file, &archived_content(&file, 20_000))
+}
+
 /// One driver creates a volume and a snapshot whose ids are hashes, and the other one uses and deletes them.
 async fn hand_over(from: &Driver, to: &Driver, observer: &ClusterObserver<'_>) -> Result<()> {
     let volume = from.volume("a claim", CAPACITY, None).await?;
@@ -167,9 +194,16 @@ async fn hand_over(from: &Driver, to: &Driver, observer: &ClusterObserver<'_>) -
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn volumes_and_snapshots_pass_between_versions() -> Result<()> {
-    let released = Release::under_test()?.at_least(Release::V0_3).binary()?;
-    let cluster = Archive::new(Release::V0_3, 117).open_finalized().await?;
+async fn volumes_and_snapshots_of_0_3_are_usable() -> Result<()> {
+    let cluster = Archive::new(Release::V0_3, 135).open_finalized().await?;
+    let observer = ClusterObserver::new(&cluster, binary());
+    use_archived_volumes(&Driver::start(&observer, "csi.sock").await?, &observer).await?;
+    cluster.finish(&[]).await
+}
+
+async fn exchange_volumes(release: Release, host: usize) -> Result<()> {
+    let released = release.binary()?;
+    let cluster = Archive::new(Release::V0_3, host).open_finalized().await?;
     let observer = ClusterObserver::new(&cluster, binary());
     let new = Driver::start(&observer, "new.sock").await?;
     let old = Driver::start(&ClusterObserver::new(&cluster, &released), "old.sock").await?;
@@ -184,4 +218,15 @@ async fn volumes_and_snapshots_pass_between_versions() -> Result<()> {
     ensure!(remaining.is_empty(), "not deleted: {remaining:?}");
     drop((new, old));
     cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn volumes_and_snapshots_pass_between_versions_beside_release() -> Result<()> {
+    exchange_volumes(Release::under_test()?.at_least(Release::V0_3), 117).await
+}
+
+/// The driver of 0.3.0 predates the parameters in the records of volumes.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn volumes_and_snapshots_pass_between_versions_beside_0_3() -> Result<()> {
+    exchange_volumes(Release::V0_3, 142).await
 }

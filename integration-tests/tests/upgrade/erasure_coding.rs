@@ -59,7 +59,7 @@ fn check_all_readable(cluster: &TestCluster, program: &Path) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn released_programs_read_coded_files_with_two_hosts_dead() -> Result<()> {
+async fn coded_files_are_read_with_two_hosts_dead_beside_release() -> Result<()> {
     let program = Release::under_test()?.binary()?;
     let options = ClusterOptions { namenodes: 1, datanodes: 5, ..ClusterOptions::default() }.fast_repair();
     let mut cluster = TestCluster::start(fast_coding(options).with("ASHLAR_NAMENODE__BLOCK_SIZE", "1MiB")).await?;
@@ -87,12 +87,13 @@ async fn released_programs_read_coded_files_with_two_hosts_dead() -> Result<()> 
     cluster.finish(&[]).await
 }
 
+/// Only 0.3.0 writes stripes without descriptions.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn stripes_of_a_release_survive_the_restore_of_an_older_backup() -> Result<()> {
+async fn undescribed_stripes_survive_the_restore_of_an_older_backup_beside_0_3() -> Result<()> {
     let options = ClusterOptions {
         namenodes: 1,
         datanodes: 5,
-        program: Some(Release::NEWEST.binary()?),
+        program: Some(Release::V0_3.binary()?),
         ..ClusterOptions::default()
     };
     let mut cluster =

@@ -10,9 +10,10 @@ use serde_json::Value;
 
 use crate::archive::{Archive, NAMENODES};
 use crate::inventory::ClusterObserver;
+use crate::level_4::notifications::{BACKLOG, deliver_backlogs};
 use crate::manifest::{Manifest, compare, ensure_same, lines, released};
 use crate::web_routes::routes;
-use crate::{hdfs, level_2, level_3, rows};
+use crate::{hdfs, level_2, level_3, level_4, rows};
 
 async fn full_inventory(archive: &Archive, cluster: &TestCluster, program: &Path) -> Result<Manifest> {
     let observer = ClusterObserver::new(cluster, program);
@@ -31,15 +32,17 @@ async fn full_inventory(archive: &Archive, cluster: &TestCluster, program: &Path
     manifest.extend(observer.admin_state()?);
     manifest.extend(client.objects(&observer).await?);
     manifest.extend(observer.outputs(archive.release)?);
-    manifest.extend(routes(archive.http_servers(cluster)?, client.access_key, client.secret_key).await?);
-    match archive.release {
-        Release::V0_2 => manifest.extend(level_2::client_files(&observer)?),
-        Release::V0_3 => {
-            manifest.extend(level_3::inventory(&observer, &client).await?);
-            manifest.extend(hdfs::inventory(archive, &observer).await?);
-            level_3::remove_unstable(&mut manifest);
-        }
-        _ => {}
+    manifest.extend(routes(archive.http_servers(cluster)?, &client.access_key, &client.secret_key).await?);
+    if archive.release == Release::V0_2 {
+        manifest.extend(level_2::client_files(&observer)?);
+    }
+    if archive.release.level >= 3 {
+        manifest.extend(level_3::inventory(&observer, &client).await?);
+        manifest.extend(hdfs::inventory(archive, &observer).await?);
+        level_3::remove_unstable(&mut manifest);
+    }
+    if archive.release == Release::V0_4 {
+        manifest.extend(level_4::inventory(archive, &observer).await?);
     }
     Ok(manifest)
 }
@@ -48,7 +51,8 @@ async fn full_inventory(archive: &Archive, cluster: &TestCluster, program: &Path
 /// manifest.
 async fn check_archive(archive: &Archive, first: &Path, second: &Path) -> Result<()> {
     let mut cluster = archive.open(first, second).await?;
-    let expected = released(archive.release)?;
+    let mut expected = released(archive.release)?;
+    expected.retain(|(kind, _), _| kind != BACKLOG);
     let mut differences = Vec::new();
     let programs = if first == second { vec![first] } else { vec![first, second] };
     for program in &programs {
@@ -76,6 +80,7 @@ async fn check_archive(archive: &Archive, first: &Path, second: &Path) -> Result
                 observer.verify_replicas(&["/blocks/waits-for-repair"])?;
                 level_2::write_through_delegation(&observer).await?;
             }
+            Release::V0_4 => level_4::verify_storage(&observer).await?,
             _ => observer.verify_replicas(&[])?,
         }
         observer.store_and_read("/new")?;
@@ -84,6 +89,9 @@ async fn check_archive(archive: &Archive, first: &Path, second: &Path) -> Result
         level_2::resume_repair(&cluster).await?;
     }
     archive.s3_client()?.put(&format!("/{}/new.txt", archive.bucket), b"stored through the gateway").await?;
+    if archive.release == Release::V0_4 {
+        level_4::resume(archive, &mut cluster, first, second).await?;
+    }
     rows::check_equal_on_all_namenodes(&mut cluster, &NAMENODES).await?;
     cluster.finish(&[]).await
 }
@@ -119,11 +127,25 @@ async fn data_of_0_3_is_unchanged() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn mixed_cluster_shows_the_same_data() -> Result<()> {
-    let archive = Archive::new(Release::under_test()?, 104);
-    let released = archive.release.binary()?;
-    check_archive(&archive, binary(), &released).await.context("most nodes run this version")?;
-    check_archive(&archive, &released, binary()).await.context("most nodes run the release")
+async fn data_of_0_4_is_unchanged() -> Result<()> {
+    check_archive(&Archive::new(Release::V0_4, 130), binary(), binary()).await
+}
+
+async fn check_mixed_clusters(release: Release, host: usize) -> Result<()> {
+    let released = release.binary()?;
+    check_archive(&Archive::new(release, host), binary(), &released).await.context("most nodes run this version")?;
+    check_archive(&Archive::new(release, host), &released, binary()).await.context("most nodes run the release")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn mixed_cluster_shows_the_same_data_beside_release() -> Result<()> {
+    check_mixed_clusters(Release::under_test()?, 104).await
+}
+
+/// Only a namenode of level 3 diverges if this version applies a rule of level 4 too early.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn mixed_cluster_shows_the_same_data_beside_0_3() -> Result<()> {
+    check_mixed_clusters(Release::V0_3, 140).await
 }
 
 /// Writes `manifest.jsonl` of the newest release, with the program of that release.
@@ -134,6 +156,8 @@ async fn write_the_manifest() -> Result<()> {
     let archive = Archive::new(newest, 105);
     let program = newest.binary()?;
     let cluster = archive.open(&program, &program).await?;
-    std::fs::write(newest.file("manifest.jsonl"), lines(&full_inventory(&archive, &cluster, &program).await?)?)?;
+    let mut manifest = full_inventory(&archive, &cluster, &program).await?;
+    manifest.extend(deliver_backlogs(&archive, &ClusterObserver::new(&cluster, &program)).await?);
+    std::fs::write(newest.file("manifest.jsonl"), lines(&manifest)?)?;
     cluster.finish(&[]).await
 }

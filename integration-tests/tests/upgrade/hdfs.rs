@@ -7,7 +7,7 @@ use integration_tests::http::get;
 use integration_tests::{Release, binary, host_address, until};
 use serde_json::Value;
 
-use crate::archive::Archive;
+use crate::archive::{Archive, archived_content};
 use crate::hdfs_client::{Fields, HdfsClient, NumberReply};
 use crate::inventory::{ClusterObserver, insert};
 use crate::manifest::Manifest;
@@ -15,11 +15,12 @@ use crate::server::ServerProcess;
 use crate::web_routes::hdfs_routes;
 
 /// Files whose status and checksum are in the manifest. DistCp compares them to skip files that it has already copied.
-const FILES: [&str; 3] = ["/blocks/plain", "/coded/large/1", "/snap/inline"];
-/// The bytes of `/hdfs/flushed` that its gateway had acknowledged.
+const FILES_OF_0_3: [&str; 3] = ["/blocks/plain", "/coded/large/1", "/snap/inline"];
+const FILES_OF_0_4: [&str; 3] = ["/secret/blocks", "/coded/secret/10", "/secret/inline"];
+/// The bytes of `/hdfs/flushed` that the gateway of 0.3.0 had acknowledged.
 const FLUSHED: usize = 204_800;
 
-async fn start_gateway(observer: &ClusterObserver<'_>, address: SocketAddr) -> Result<ServerProcess> {
+pub(crate) async fn start_gateway(observer: &ClusterObserver<'_>, address: SocketAddr) -> Result<ServerProcess> {
     ServerProcess::start(observer, &["hdfs", "-c", "node-hdfs.toml", "--set", &format!("hdfs.listen={address}")]).await
 }
 
@@ -27,8 +28,9 @@ async fn start_gateway(observer: &ClusterObserver<'_>, address: SocketAddr) -> R
 pub(crate) async fn inventory(archive: &Archive, observer: &ClusterObserver<'_>) -> Result<Manifest> {
     let address = archive.hdfs_gateway()?;
     let _gateway = start_gateway(observer, address).await?;
-    let mut manifest = hdfs_routes(address).await?;
-    for path in FILES {
+    let mut manifest = hdfs_routes(address, archive.release).await?;
+    let files = if archive.release == Release::V0_3 { FILES_OF_0_3 } else { FILES_OF_0_4 };
+    for path in files {
         for (operation, key) in [("GETFILESTATUS", "FileStatus"), ("GETFILECHECKSUM", "FileChecksum")] {
             let response = get(address, &format!("/webhdfs/v1{path}?op={operation}&user.name=root"), &[]).await?;
             let document: Value = serde_json::from_slice(&response.body)?;
@@ -53,14 +55,11 @@ async fn continue_lease(client: HdfsClient) -> Result<()> {
 }
 
 /// The recovery must keep the bytes that were acknowledged and never committed.
-async fn recover_lease(client: HdfsClient, observer: &ClusterObserver<'_>) -> Result<()> {
+pub(crate) async fn recover_lease(client: HdfsClient, observer: &ClusterObserver<'_>, flushed: usize) -> Result<()> {
     let request = Fields::default().text(1, "/hdfs/flushed").text(2, "another-writer");
     until("the file is recovered", async || Ok(client.call::<NumberReply>("recoverLease", &request)?.value == 1))
         .await?;
-    let lines = (0..).flat_map(|number| format!("{number:06} of flushed\n").repeat(100).into_bytes());
-    let content = observer.run(&["fs", "cat", "/hdfs/flushed"])?;
-    ensure!(content.iter().copied().eq(lines.take(FLUSHED)), "the recovered {} bytes differ", content.len());
-    Ok(())
+    observer.ensure_content("/hdfs/flushed", &archived_content("flushed", flushed))
 }
 
 /// A client starts each operation at one gateway, and ends it at the other.
@@ -85,22 +84,43 @@ fn fail_over(from: HdfsClient, to: HdfsClient, observer: &ClusterObserver<'_>, n
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leases_tokens_and_calls_pass_between_versions() -> Result<()> {
-    let archive = Archive::new(Release::V0_3, 115);
-    let released = Release::under_test()?.at_least(Release::V0_3).binary()?;
+async fn leases_of_0_3_continue() -> Result<()> {
+    let archive = Archive::new(Release::V0_3, 116);
+    let cluster = archive.open_finalized().await?;
+    let observer = ClusterObserver::new(&cluster, binary());
+    let client = HdfsClient(archive.hdfs_gateway()?);
+    let gateway = start_gateway(&observer, client.0).await?;
+    continue_lease(client).await?;
+    recover_lease(client, &observer, FLUSHED).await?;
+    drop(gateway);
+    cluster.finish(&[]).await
+}
+
+async fn fail_over_between_versions(release: Release, host: usize) -> Result<()> {
+    let archive = Archive::new(Release::V0_3, host);
+    let released = release.binary()?;
     let cluster = archive.open_finalized().await?;
     let observer = ClusterObserver::new(&cluster, binary());
     let new = HdfsClient(archive.hdfs_gateway()?);
-    let old = HdfsClient(format!("{}:9820", host_address(116)).parse()?);
+    let old = HdfsClient(format!("{}:9820", host_address(host)).parse()?);
     let gateways = [
         start_gateway(&observer, new.0).await?,
         start_gateway(&ClusterObserver::new(&cluster, &released), old.0).await?,
     ];
 
-    continue_lease(new).await?;
-    recover_lease(new, &observer).await?;
     fail_over(old, new, &observer, "upgrade").context("from the release to this version")?;
     fail_over(new, old, &observer, "rollback").context("from this version to the release")?;
     drop(gateways);
     cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leases_tokens_and_calls_pass_between_versions_beside_release() -> Result<()> {
+    fail_over_between_versions(Release::under_test()?.at_least(Release::V0_3), 115).await
+}
+
+/// A gateway of 0.3.0 predates the grants of leases.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leases_tokens_and_calls_pass_between_versions_beside_0_3() -> Result<()> {
+    fail_over_between_versions(Release::V0_3, 143).await
 }

@@ -6,13 +6,17 @@ use std::net::{SocketAddr, TcpStream};
 use anyhow::{Context, Result, ensure};
 use integration_tests::DEADLINE;
 use prost::Message;
-use prost::encoding::{bytes, sint32, string, uint64};
+use prost::encoding::{bytes, sfixed32, sfixed64, sint32, string, uint64};
 
 const PROTOCOL: &str = "org.apache.hadoop.hdfs.protocol.ClientProtocol";
 /// The magic, version 9, no service class, and no SASL.
 const RPC_PREAMBLE: &[u8] = b"hrpc\x09\0\0";
 /// Version 28 of the data transfer protocol, and the operation `READ_BLOCK`.
 const READ_PREAMBLE: &[u8] = &[0, 28, 81];
+/// The same version, and the operation `WRITE_BLOCK`.
+const WRITE_PREAMBLE: &[u8] = &[0, 28, 80];
+/// The bytes that one checksum covers.
+const CHUNK: usize = 512;
 /// The number of the call that carries the user of a connection.
 const CONTEXT_CALL: i32 = -3;
 
@@ -66,6 +70,18 @@ struct ReplyHeader {
 pub(crate) struct NumberReply {
     #[prost(uint64, required, tag = "1")]
     pub(crate) value: u64,
+}
+
+#[derive(Message)]
+struct AddBlockReply {
+    #[prost(message, required, tag = "1")]
+    located: LocatedBlock,
+}
+
+#[derive(Message)]
+struct PacketAck {
+    #[prost(uint64, repeated, tag = "2")]
+    statuses: Vec<u64>,
 }
 
 #[derive(Message)]
@@ -138,12 +154,47 @@ impl HdfsClient {
         Ok(packet.split_off(header_length))
     }
 
+    /// Adds a block to an open file that has one, and returns the request of `complete` for it.
+    pub(crate) fn write_second_block(self, path: &str, writer: &str, data: &[u8]) -> Result<Fields> {
+        let request = Fields::default().text(1, path).text(2, writer).bytes(3, &self.first_block(path)?.block);
+        let AddBlockReply { located } = self.call("addBlock", &request)?;
+        let base = Fields::default().bytes(1, &located.block).bytes(2, &located.token);
+        let header = Fields::default().nested(1, &base).text(2, writer);
+        let crc32 = Fields::default().number(1, 1).number(2, CHUNK as u64);
+        // Stage 6 creates a pipeline, here of one node.
+        let request = Fields::default().nested(1, &header).number(4, 6).number(5, 1).nested(9, &crc32);
+        let mut stream = self.connect(&[WRITE_PREAMBLE, &request.delimited()].concat())?;
+        let status: NumberReply = read_message(&mut stream)?;
+        ensure!(status.value == 0, "the write was refused with status {}", status.value);
+        write_packet(&mut stream, 0, 0, data)?;
+        write_packet(&mut stream, 1, data.len().try_into()?, &[])?;
+        // The appended length replaces the one in the block.
+        let last = Fields(located.block).number(4, data.len() as u64);
+        Ok(Fields::default().text(1, path).text(2, writer).nested(3, &last))
+    }
+
     fn connect(self, preamble: &[u8]) -> Result<TcpStream> {
         let mut stream = TcpStream::connect(self.0)?;
         stream.set_read_timeout(Some(DEADLINE))?;
         stream.write_all(preamble)?;
         Ok(stream)
     }
+}
+
+/// Writes a packet and reads its acknowledgement. A packet without data is the last of its block.
+fn write_packet(stream: &mut TcpStream, sequence: i64, offset: i64, data: &[u8]) -> Result<()> {
+    let Fields(mut header) = Fields::default().number(3, data.is_empty().into());
+    sfixed64::encode(1, &offset, &mut header);
+    sfixed64::encode(2, &sequence, &mut header);
+    sfixed32::encode(4, &data.len().try_into()?, &mut header);
+    let checksums: Vec<u8> = data.chunks(CHUNK).flat_map(|chunk| crc32fast::hash(chunk).to_be_bytes()).collect();
+    // This length includes its own four bytes, but not the header.
+    let length = u32::try_from(4 + checksums.len() + data.len())?.to_be_bytes();
+    stream
+        .write_all(&[&length[..], &u16::try_from(header.len())?.to_be_bytes(), &header, &checksums, data].concat())?;
+    let ack: PacketAck = read_message(stream)?;
+    ensure!(ack.statuses == [0], "packet {sequence}: {ack:?}");
+    Ok(())
 }
 
 fn read_array<const N: usize>(stream: &mut impl Read) -> Result<[u8; N]> {

@@ -68,6 +68,25 @@ const OUTPUTS_OF_0_3: [&[&str]; 13] = [
     &["admin", "session", "ls"],
     &["admin", "upgrade", "status"],
 ];
+/// Additional commands that are new or have more keys in 0.4.0.
+const OUTPUTS_OF_0_4: [&[&str]; 16] = [
+    &["whoami"],
+    &["fs", "df"],
+    &["fs", "du", "--snapshots", "/secret"],
+    &["fs", "quota", "/s3/outgoing"],
+    &["fs", "stat", "/coded/secret/10"],
+    &["object", "ls", "sse"],
+    &["object", "ls", "--versions", "outgoing"],
+    &["object", "stat", "sse/kms"],
+    &["admin", "class", "ls"],
+    &["admin", "job", "tasks"],
+    &["admin", "ok-to-stop", "nn3"],
+    &["admin", "policy", "ls", "--path", "/secret"],
+    &["admin", "safemode", "get"],
+    &["admin", "session", "ls"],
+    &["admin", "target", "ls"],
+    &["admin", "upgrade", "status"],
+];
 
 impl<'a> ClusterObserver<'a> {
     pub(crate) const fn new(cluster: &'a TestCluster, program: &'a Path) -> Self {
@@ -102,7 +121,11 @@ impl<'a> ClusterObserver<'a> {
     pub(crate) fn store_and_read(&self, path: &str) -> Result<()> {
         let file = Release::V0_1.file("help.txt");
         self.run(&["fs", "put", "-f", file.to_str().context("path is not UTF-8")?, path])?;
-        ensure!(self.run(&["fs", "cat", path])? == std::fs::read(file)?, "{path} has the wrong content");
+        self.ensure_content(path, &std::fs::read(file)?)
+    }
+
+    pub(crate) fn ensure_content(&self, path: &str, expected: &[u8]) -> Result<()> {
+        ensure!(self.run(&["fs", "cat", path])? == expected, "{path} has the wrong content");
         Ok(())
     }
 
@@ -145,7 +168,11 @@ impl<'a> ClusterObserver<'a> {
                 entry["sha256"] = content.map_or_else(|_| "unreadable".into(), |bytes| hash(&bytes).into());
             }
             if entry["kind"] != "symlink" {
-                entry["xattrs"] = self.output_lines(&arguments(&["fs", "getfattr", "-d"]), 1)?.into();
+                entry["xattrs"] = match self.output_lines(&arguments(&["fs", "getfattr", "-d"]), 1) {
+                    // The attributes of an object are encrypted with the key of its content.
+                    Err(_) if entry["sha256"] == "unreadable" => "unreadable".into(),
+                    lines => lines?.into(),
+                };
                 entry["access"] = self.output_lines(&arguments(&["fs", "getfacl"]), 3)?.into();
             }
         }
@@ -240,7 +267,8 @@ impl<'a> ClusterObserver<'a> {
         let additional: &[_] = match release {
             Release::V0_1 => &OUTPUTS_OF_0_1,
             Release::V0_2 => &OUTPUTS_OF_0_2,
-            _ => &OUTPUTS_OF_0_3,
+            Release::V0_3 => &OUTPUTS_OF_0_3,
+            _ => &OUTPUTS_OF_0_4,
         };
         for arguments in OUTPUTS.iter().chain(additional) {
             let keys = keys(&self.json(arguments)?);
@@ -253,6 +281,10 @@ impl<'a> ClusterObserver<'a> {
 /// Returns some of the members of an object.
 pub(crate) fn select(object: &Value, keys: &[&str]) -> Map<String, Value> {
     keys.iter().map(|key| ((*key).to_owned(), object[*key].clone())).collect()
+}
+
+pub(crate) fn json_lines(output: &[u8]) -> Result<Vec<Value>> {
+    Ok(serde_json::Deserializer::from_slice(output).into_iter().collect::<Result<_, _>>()?)
 }
 
 pub(crate) fn hash(bytes: &[u8]) -> String {

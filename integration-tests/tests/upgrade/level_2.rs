@@ -63,7 +63,7 @@ pub(crate) async fn resume_repair(cluster: &TestCluster) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn finalized_cluster_with_keys_serves_released_clients() -> Result<()> {
+async fn finalized_cluster_with_keys_serves_old_clients_beside_release() -> Result<()> {
     let archive = Archive::new(Release::V0_2, 107);
     let old = Release::under_test()?.at_least(Release::V0_2).binary()?;
     let mut cluster = archive.open_finalized().await?;

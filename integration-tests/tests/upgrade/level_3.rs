@@ -1,9 +1,9 @@
 //! The state that cluster level 3 adds to the archive of 0.3.0: snapshots, versions, classes, stripes and incidents.
 //! The submodules test its continued use with this version.
 
-mod mirrors;
-mod stripes;
-mod versions;
+pub(crate) mod mirrors;
+pub(crate) mod stripes;
+pub(crate) mod versions;
 
 use anyhow::{Context, Result};
 use serde_json::{Map, Value};
@@ -25,7 +25,8 @@ pub(crate) const CONTENT: [&str; 9] = [
     "coded block",
 ];
 /// The causes of findings that the cluster stores. Others are derived from its present condition.
-const STORED_CAUSES: [&str; 4] = ["damaged-replicas", "drained-volume", "lost-writes", "restored"];
+const STORED_CAUSES: [&str; 5] =
+    ["damaged-replicas", "drained-volume", "lost-notifications", "lost-writes", "restored"];
 
 pub(crate) async fn inventory(observer: &ClusterObserver<'_>, s3: &S3Client) -> Result<Manifest> {
     let mut manifest = snapshots(observer)?;
@@ -50,7 +51,7 @@ pub(crate) fn remove_unstable(manifest: &mut Manifest) {
 }
 
 /// Returns the settings of each directory with snapshots, and each snapshot with its files and the changes since.
-fn snapshots(observer: &ClusterObserver<'_>) -> Result<Manifest> {
+pub(crate) fn snapshots(observer: &ClusterObserver<'_>) -> Result<Manifest> {
     let mut manifest = Manifest::new();
     for mut directory in observer.list(&["fs", "snapshot", "ls"])? {
         let top = directory.remove("path").context("a directory has no path")?;
@@ -128,7 +129,7 @@ fn health(observer: &ClusterObserver<'_>) -> Result<Manifest> {
     Ok(manifest)
 }
 
-fn stored_causes(observer: &ClusterObserver<'_>) -> Result<Vec<&'static str>> {
+pub(crate) fn stored_causes(observer: &ClusterObserver<'_>) -> Result<Vec<&'static str>> {
     let status = observer.json(&["admin", "status"])?;
     let findings = status["findings"].as_array().context("expected an array")?;
     Ok(STORED_CAUSES.into_iter().filter(|cause| findings.iter().any(|finding| finding["cause"] == *cause)).collect())

@@ -95,9 +95,8 @@ fn end_locking_session(observer: &ClusterObserver<'_>) -> Result<()> {
     observer.run(&["admin", "session", "end", "--yes", &holder["session"].to_string()]).map(drop)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn disk_of_a_killed_server_passes_between_versions() -> Result<()> {
-    let released = Release::under_test()?.at_least(Release::V0_3).binary()?;
+async fn exchange_disk(release: Release) -> Result<()> {
+    let released = release.binary()?;
     let cluster =
         TestCluster::start(ClusterOptions { namenodes: 1, superuser: true, ..ClusterOptions::default() }).await?;
     cluster.ashlar(&["fs", "truncate", "--size", &SIZE.to_string(), PATH])?;
@@ -121,4 +120,15 @@ async fn disk_of_a_killed_server_passes_between_versions() -> Result<()> {
     }
     drop(disk);
     cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn disk_of_a_killed_server_passes_between_versions_beside_release() -> Result<()> {
+    exchange_disk(Release::under_test()?.at_least(Release::V0_3)).await
+}
+
+/// A server of 0.3.0 predates lock delegations and the handles of writers.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn disk_of_a_killed_server_passes_between_versions_beside_0_3() -> Result<()> {
+    exchange_disk(Release::V0_3).await
 }

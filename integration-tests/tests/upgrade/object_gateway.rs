@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use anyhow::{Context, Result, bail, ensure};
-use integration_tests::http::{HttpTestResponse, delete, get, head, put};
+use integration_tests::http::{self, HttpTestResponse};
 use quick_xml::Reader;
 use quick_xml::escape::resolve_predefined_entity;
 use quick_xml::events::Event;
@@ -43,14 +43,22 @@ const HEADERS: [&str; 14] = [
     "x-amz-tagging-count",
     "x-amz-version-id",
 ];
-const HEADER_PREFIXES: [&str; 3] = ["x-amz-checksum-", "x-amz-meta-", "x-amz-object-lock-"];
+const HEADER_PREFIXES: [&str; 4] =
+    ["x-amz-checksum-", "x-amz-meta-", "x-amz-object-lock-", "x-amz-server-side-encryption"];
+
+/// The SSE-C key of the archived objects whose names begin with `customer`.
+const CUSTOMER_KEY: [(&str, &str); 3] = [
+    ("x-amz-server-side-encryption-customer-algorithm", "AES256"),
+    ("x-amz-server-side-encryption-customer-key", "Z29sZGVuIGN1c3RvbWVyIGtleSBvZiAzMiBieXRlcy4="),
+    ("x-amz-server-side-encryption-customer-key-md5", "ktknsEFeYzah4oKDNy4brg=="),
+];
 
 /// A client of a gateway.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 pub(crate) struct S3Client {
     pub(crate) gateway: SocketAddr,
-    pub(crate) access_key: &'static str,
-    pub(crate) secret_key: &'static str,
+    pub(crate) access_key: String,
+    pub(crate) secret_key: String,
 }
 
 impl S3Client {
@@ -109,7 +117,7 @@ impl S3Client {
         Ok(manifest)
     }
 
-    async fn buckets(&self) -> Result<Vec<String>> {
+    pub(crate) async fn buckets(&self) -> Result<Vec<String>> {
         let listing = parse_xml(&self.get("/", &[]).await?.text())?;
         let name = |bucket: &Value| Some(bucket["Name"].as_str()?.to_owned());
         as_list(&listing["Buckets"]["Bucket"])
@@ -125,17 +133,23 @@ impl S3Client {
             |name: &str| HEADERS.contains(&name) || HEADER_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
         let headers: Map<_, _> = head
             .headers()
-            .filter(|(name, _)| is_compared(name))
+            .filter(|(name, _)| head.status == 200 && is_compared(name))
             .map(|(name, value)| (name.to_owned(), value.into()))
             .collect();
-        let content = hash(&self.get(path, query).await?.body);
+        let response = self.get(path, query).await?;
+        // Of an error, only the code is stable.
+        let content = if response.status == 200 {
+            hash(&response.body).into()
+        } else {
+            parse_xml(&response.text())?["Code"].take()
+        };
         let tagging = self.get_subresource(path, &[&[("tagging", "")], query].concat()).await?;
         let object = json!({"status": head.status, "headers": headers, "sha256": content, "tagging": tagging});
         object.as_object().cloned().context("expected an object")
     }
 
     /// Returns the status and parsed document of a subresource, or its error code if the request fails.
-    async fn get_subresource(&self, path: &str, query: &[(&str, &str)]) -> Result<Value> {
+    pub(crate) async fn get_subresource(&self, path: &str, query: &[(&str, &str)]) -> Result<Value> {
         let response = self.get(path, query).await?;
         let text = response.text();
         let body = if text.starts_with('{') { serde_json::from_str(&text)? } else { parse_xml(&text)? };
@@ -155,7 +169,7 @@ impl S3Client {
         self.send("GET", path, query, b"").await
     }
 
-    /// Sends a signed request. Neither `path` nor `query` has characters that need an escape.
+    /// Sends a signed request, with the customer key if the object needs it.
     pub(crate) async fn send(
         &self,
         method: &str,
@@ -163,42 +177,53 @@ impl S3Client {
         query: &[(&str, &str)],
         body: &[u8],
     ) -> Result<HttpTestResponse> {
+        let needs_key = path.contains("/customer") && !query.contains(&("tagging", ""));
+        self.send_with(method, path, query, if needs_key { &CUSTOMER_KEY } else { &[] }, body).await
+    }
+
+    /// Sends a signed request with further `x-amz-` headers. Only spaces in `path` are escaped.
+    pub(crate) async fn send_with(
+        &self,
+        method: &str,
+        path: &str,
+        query: &[(&str, &str)],
+        extra_headers: &[(&str, &str)],
+        body: &[u8],
+    ) -> Result<HttpTestResponse> {
         let date = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
         let Ok(amz_date) = AmzDate::parse(&date) else { bail!("{date} is not a date") };
         let host = self.gateway.to_string();
         let checksum = hash(body);
-        let headers = [
+        let mut headers = vec![
             ("host", host.as_str()),
             ("x-amz-checksum-mode", "ENABLED"),
             ("x-amz-content-sha256", checksum.as_str()),
             ("x-amz-date", &date),
         ];
+        headers.extend(extra_headers);
+        headers.sort_unstable();
+        let names = headers.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(";");
         let payload = Payload::SingleChunk(&checksum);
-        let request = create_canonical_request(method, path, query, headers, payload);
+        let request = create_canonical_request(method, path, query, &headers[..], payload);
         let text = create_string_to_sign(&request, &amz_date, "us-east-1", "s3");
-        let signature = calculate_signature(&text, self.secret_key, &amz_date, "us-east-1", "s3");
+        let signature = calculate_signature(&text, &self.secret_key, &amz_date, "us-east-1", "s3");
         let authorization = format!(
             "AWS4-HMAC-SHA256 Credential={}/{}/us-east-1/s3/aws4_request, \
-             SignedHeaders=host;x-amz-checksum-mode;x-amz-content-sha256;x-amz-date, Signature={signature}",
+             SignedHeaders={names}, Signature={signature}",
             self.access_key,
             &date[..8]
         );
         let query: Vec<String> = query.iter().map(|(name, value)| format!("{name}={value}")).collect();
-        let target = format!("{path}?{}", query.join("&"));
+        let target = format!("{}?{}", path.replace(' ', "%20"), query.join("&"));
         // The HTTP client adds the `host` header itself.
         let headers: Vec<_> = headers[1..].iter().copied().chain([("authorization", authorization.as_str())]).collect();
-        match method {
-            "HEAD" => head(self.gateway, &target, &headers).await,
-            "DELETE" => delete(self.gateway, &target, &headers).await,
-            "PUT" => put(self.gateway, &target, &headers, body).await,
-            _ => get(self.gateway, &target, &headers).await,
-        }
+        http::send(self.gateway, method, &target, &headers, body).await
     }
 }
 
 /// Converts XML to JSON. An element with children becomes an object, one with text a string, and repeated elements an
 /// array.
-fn parse_xml(xml: &str) -> Result<Value> {
+pub(crate) fn parse_xml(xml: &str) -> Result<Value> {
     let mut reader = Reader::from_str(xml);
     loop {
         match reader.read_event()? {

@@ -181,9 +181,7 @@ async fn check_old_program_refused(cluster: &mut TestCluster, old: &Path) -> Res
     cluster.until_healthy().await
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn upgrade_and_rollback_disturb_no_client() -> Result<()> {
-    let release = Release::under_test()?;
+async fn upgrade_and_roll_back(release: Release, host: usize) -> Result<()> {
     let old = &*release.binary()?;
     let new = binary();
     let options = ClusterOptions { program: Some(old.to_owned()), ..ClusterOptions::default() };
@@ -192,7 +190,7 @@ async fn upgrade_and_rollback_disturb_no_client() -> Result<()> {
         .fast_repair()
         .with("ASHLAR_NAMENODE__LOG_KEEP", "4KiB")
         .with("ASHLAR_NAMENODE__FLUSH_INTERVAL", "200ms");
-    let gateway = format!("s3.listen={}:9000", host_address(110));
+    let gateway = format!("s3.listen={}:9000", host_address(host));
     let mut cluster = TestCluster::start(options.set("s3", gateway)).await?;
     cluster.spawn("s3")?;
     for command in commands("Before")? {
@@ -218,4 +216,15 @@ async fn upgrade_and_rollback_disturb_no_client() -> Result<()> {
     load.finish(&cluster).await?;
     rows::check_equal_on_all_namenodes(&mut cluster, &NAMENODES).await?;
     cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn upgrade_and_rollback_disturb_no_client_beside_release() -> Result<()> {
+    upgrade_and_roll_back(Release::under_test()?, 110).await
+}
+
+/// Only an upgrade from below level 4 builds the replica index under load.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn upgrade_and_rollback_disturb_no_client_beside_0_3() -> Result<()> {
+    upgrade_and_roll_back(Release::V0_3, 144).await
 }

@@ -13,7 +13,7 @@ use crate::archive::Archive;
 const VERSIONING: &[u8] = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn released_mounts_work_beside_snapshots() -> Result<()> {
+async fn old_mounts_preserve_snapshots_beside_release() -> Result<()> {
     if skipped("released mounts beside snapshots", &[no_mounts_here()]) {
         return Ok(());
     }
@@ -39,7 +39,7 @@ async fn released_mounts_work_beside_snapshots() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn released_gateways_work_beside_snapshots_and_versions() -> Result<()> {
+async fn old_gateways_preserve_snapshots_and_versions_beside_release() -> Result<()> {
     let archive = Archive::new(Release::under_test()?, 120);
     let mut cluster = archive.open_finalized().await?;
     let s3 = archive.s3_client()?;
@@ -93,9 +93,7 @@ async fn versioning_and_snapshots_are_refused_below_level_3() -> Result<()> {
     cluster.finish(&[]).await
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn released_namenodes_count_as_having_no_snapshots() -> Result<()> {
-    let release = Release::under_test()?;
+async fn inspect_released_namenode(release: Release) -> Result<()> {
     let options =
         ClusterOptions { namenodes: 1, datanodes: 1, program: Some(release.binary()?), ..ClusterOptions::default() };
     let cluster = TestCluster::start(options.with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
@@ -106,4 +104,15 @@ async fn released_namenodes_count_as_having_no_snapshots() -> Result<()> {
     .await?;
     until("the doctor finds nothing", async || Ok(cluster.ashlar(&["admin", "doctor"]).is_ok())).await?;
     cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn old_namenodes_count_as_having_no_snapshots_beside_release() -> Result<()> {
+    inspect_released_namenode(Release::under_test()?).await
+}
+
+/// A namenode of 0.3.0 does not answer the queries of level 4 that `doctor` sends.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn old_namenodes_count_as_having_no_snapshots_beside_0_3() -> Result<()> {
+    inspect_released_namenode(Release::V0_3).await
 }

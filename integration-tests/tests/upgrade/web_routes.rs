@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use anyhow::{Context, Result};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use integration_tests::Release;
 use integration_tests::http::{HttpTestResponse, get, post};
 use serde_json::{Map, Value, json};
 
@@ -37,7 +38,7 @@ const SITE: [&str; 19] = [
     "/sign-in",
 ];
 
-const WEBHDFS: [&str; 11] = [
+const WEBHDFS_OF_0_3: [&str; 11] = [
     "/?op=GETALLSTORAGEPOLICY",
     "/?op=GETHOMEDIRECTORY",
     "/absent?op=GETFILESTATUS",
@@ -49,6 +50,20 @@ const WEBHDFS: [&str; 11] = [
     "/snap/attributes?op=GETACLSTATUS",
     "/snap/attributes?op=GETXATTRS",
     "/snap?op=LISTSTATUS",
+];
+const WEBHDFS_OF_0_4: [&str; 12] = [
+    "/?op=GETSERVERDEFAULTS",
+    "/?op=GETSNAPSHOTTABLEDIRECTORYLIST",
+    "/?op=GETSTATUS",
+    "/feed/inner/renamed?op=GETXATTRS",
+    "/feed/private?op=GETACLSTATUS",
+    "/s3/outgoing?op=GETCONTENTSUMMARY",
+    "/s3/outgoing?op=GETQUOTAUSAGE",
+    "/secret/blocks?op=GETFILEBLOCKLOCATIONS",
+    "/secret/blocks?op=OPEN",
+    "/secret?op=GETSNAPSHOTLIST",
+    "/secret?op=GETTRASHROOT",
+    "/secret?op=LISTSTATUS",
 ];
 
 /// The routes of forms, which reject an empty body.
@@ -95,12 +110,13 @@ pub(crate) async fn routes(servers: Servers, access_key: &str, secret_key: &str)
 }
 
 /// Requests the routes of an HDFS gateway.
-pub(crate) async fn hdfs_routes(gateway: SocketAddr) -> Result<Manifest> {
+pub(crate) async fn hdfs_routes(gateway: SocketAddr, release: Release) -> Result<Manifest> {
     let mut manifest = Manifest::new();
     for path in GATEWAY {
         record_route(&mut manifest, &format!("hdfs GET {path}"), &get(gateway, path, &[]).await?)?;
     }
-    for operation in WEBHDFS {
+    let operations: &[_] = if release == Release::V0_3 { &WEBHDFS_OF_0_3 } else { &WEBHDFS_OF_0_4 };
+    for operation in operations {
         let path = format!("/webhdfs/v1{operation}");
         let response = get(gateway, &format!("{path}&user.name=root"), &[]).await?;
         record_route(&mut manifest, &format!("hdfs GET {path}"), &response)?;

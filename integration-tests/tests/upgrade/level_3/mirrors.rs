@@ -12,21 +12,34 @@ use crate::archive::Archive;
 use crate::inventory::ClusterObserver;
 
 /// Starts the second cluster of the archive. It stays at its level.
-async fn start_standby(first: &TestCluster) -> Result<TestCluster> {
+pub(crate) async fn start_standby(
+    first: &TestCluster,
+    program: &std::path::Path,
+    datanodes: &[&str],
+) -> Result<TestCluster> {
     let directory = first.root().join("standby");
-    let mut standby = TestCluster::prepared(ClusterOptions::default(), |root| Ok(fs::rename(directory, root)?))?;
+    let options = ClusterOptions { program: Some(program.to_owned()), ..ClusterOptions::default() };
+    let mut standby = TestCluster::prepared(options, |root| Ok(fs::rename(directory, root)?))?;
     standby.spawn("nn9")?;
-    standby.spawn("dn9")?;
+    datanodes.iter().try_for_each(|name| standby.spawn(name))?;
     let observer = ClusterObserver::new(&standby, binary());
-    until("the datanode is alive", async || Ok(observer.json(&["admin", "status"])?["datanodes"]["alive"] == 1))
-        .await?;
+    until("the datanodes are alive", async || {
+        Ok(observer.json(&["admin", "status"])?["datanodes"]["alive"] == datanodes.len())
+    })
+    .await?;
     Ok(standby)
 }
 
 /// Without `--force`, a mirror runs only if it recognizes the snapshots of its last run.
-fn continue_mirror(from: &ClusterObserver<'_>, source: &str, to: &ClusterObserver<'_>, target: &str) -> Result<()> {
+pub(crate) fn continue_mirror(
+    from: &ClusterObserver<'_>,
+    source: &str,
+    to: &ClusterObserver<'_>,
+    target: &str,
+    options: &[&str],
+) -> Result<()> {
     let destination = format!("{}:{target}", to.cluster.root().join("client.toml").display());
-    from.run(&["mirror", source, "--to", &destination, "--verify"])?;
+    from.run(&[&["mirror", source, "--to", &destination, "--verify"], options].concat())?;
     let original = from.run(&["fs", "cat", &format!("{source}/not-copied-yet")])?;
     let copy = to.run(&["fs", "cat", &format!("{target}/not-copied-yet")])?;
     ensure!(copy == original, "the copy in {target} differs");
@@ -36,13 +49,13 @@ fn continue_mirror(from: &ClusterObserver<'_>, source: &str, to: &ClusterObserve
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn mirrors_restores_and_incidents_of_0_3_continue() -> Result<()> {
     let cluster = Archive::new(Release::V0_3, 113).open_finalized().await?;
-    let standby = start_standby(&cluster).await?;
+    let standby = start_standby(&cluster, binary(), &["dn9"]).await?;
     let first = ClusterObserver::new(&cluster, binary());
     let second = ClusterObserver::new(&standby, binary());
     ensure!(stored_causes(&second)? == ["restored"], "{:?}", stored_causes(&second)?);
 
-    continue_mirror(&first, "/mirror/source", &second, "/target")?;
-    continue_mirror(&second, "/source", &first, "/mirror/target")?;
+    continue_mirror(&first, "/mirror/source", &second, "/target", &[])?;
+    continue_mirror(&second, "/source", &first, "/mirror/target", &[])?;
 
     let read = |path| first.run(&["fs", "cat", path]);
     let preserved = read("/snap/inner/.snapshot/nested/file")?;
@@ -57,7 +70,7 @@ async fn mirrors_restores_and_incidents_of_0_3_continue() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cluster_of_0_3_receives_encrypted_files_only_on_request() -> Result<()> {
+async fn encrypted_files_are_mirrored_only_on_request_beside_0_3() -> Result<()> {
     let options = ClusterOptions { namenodes: 1, datanodes: 1, superuser: true, ..ClusterOptions::default() }
         .with("ASHLAR_NAMENODE__REPLICATION", "1");
     let source = TestCluster::start(ClusterOptions { master_key: true, ..options.clone() }).await?;

@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::Release;
+use integration_tests::{Release, TestCluster};
 
 use super::{CONTENT, inventory};
 use crate::archive::Archive;
@@ -34,7 +34,7 @@ async fn delete_locked_versions(s3: &S3Client) -> Result<()> {
     Ok(())
 }
 
-async fn overwrite_keeps_the_version(s3: &S3Client, path: &str) -> Result<()> {
+pub(crate) async fn overwrite_keeps_the_version(s3: &S3Client, path: &str) -> Result<()> {
     let before = s3.get(path, &[]).await?;
     let id = before.header("x-amz-version-id").context("the response has no version id")?;
     s3.put(path, b"new").await?;
@@ -43,10 +43,26 @@ async fn overwrite_keeps_the_version(s3: &S3Client, path: &str) -> Result<()> {
     Ok(())
 }
 
+async fn use_archived_buckets(cluster: &TestCluster, s3: &S3Client) -> Result<()> {
+    overwrite_keeps_the_version(s3, "/versions/older").await?;
+    delete_locked_versions(s3).await?;
+    let upload = fs::read_to_string(cluster.root().join("aborted-upload"))?;
+    let aborted = s3.send("DELETE", "/versions/aborted", &[("uploadId", upload.trim_end())], b"").await?;
+    ensure!(aborted.status == 204, "the abort cannot be repeated: {}", aborted.text());
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn finalized_cluster_keeps_versions_and_locks_for_released_clients() -> Result<()> {
-    let archive = Archive::new(Release::V0_3, 114);
-    let old = Release::under_test()?.at_least(Release::V0_3).binary()?;
+async fn versions_and_locks_of_0_3_still_apply() -> Result<()> {
+    let archive = Archive::new(Release::V0_3, 134);
+    let cluster = archive.open_finalized().await?;
+    use_archived_buckets(&cluster, &archive.s3_client()?).await?;
+    cluster.finish(&[]).await
+}
+
+async fn check_released_clients(release: Release, host: usize) -> Result<()> {
+    let archive = Archive::new(Release::V0_3, host);
+    let old = release.binary()?;
     let s3 = archive.s3_client()?;
     let mut cluster = archive.open_finalized().await?;
     cluster.stop("s3").await?;
@@ -56,10 +72,17 @@ async fn finalized_cluster_keeps_versions_and_locks_for_released_clients() -> Re
 
     cluster.stop("s3").await?;
     cluster.spawn("s3")?;
-    overwrite_keeps_the_version(&s3, "/versions/older").await?;
-    delete_locked_versions(&s3).await?;
-    let upload = fs::read_to_string(cluster.root().join("aborted-upload"))?;
-    let aborted = s3.send("DELETE", "/versions/aborted", &[("uploadId", upload.trim_end())], b"").await?;
-    ensure!(aborted.status == 204, "the abort cannot be repeated: {}", aborted.text());
+    use_archived_buckets(&cluster, &s3).await?;
     cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn finalized_cluster_keeps_versions_and_locks_beside_release() -> Result<()> {
+    check_released_clients(Release::under_test()?.at_least(Release::V0_3), 114).await
+}
+
+/// A gateway of 0.3.0 predates the version ids of level 4.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn finalized_cluster_keeps_versions_and_locks_beside_0_3() -> Result<()> {
+    check_released_clients(Release::V0_3, 141).await
 }
