@@ -42,12 +42,49 @@ impl Release {
     }
 
     /// Returns the path of the release's `ashlar` binary, which is built on first use.
+    ///
+    /// Fails unless the name of the running test declares that it needs this program. The tiers select tests by name, so
+    /// an unmarked one would make `make test` build a release.
     pub fn binary(self) -> Result<PathBuf> {
+        let thread = std::thread::current();
+        let test = std::env::var("NEXTEST_TEST_NAME").unwrap_or_else(|_| thread.name().unwrap_or_default().to_owned());
+        // The operator thrasher is a suite of its own.
+        let executable = std::env::current_exe()?;
+        let is_thrasher =
+            executable.file_name().unwrap_or_default().as_encoded_bytes().starts_with(b"operator_thrasher-");
+        ensure!(
+            is_thrasher || self.is_declared_by(&test, Self::under_test()?),
+            "test {test} runs the program of {}; end its name in `_beside_release` if that is the release under test, or \
+             in `_beside_0_3` if it needs exactly 0.3.0",
+            self.commit
+        );
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/released.sh");
         let output = Command::new(script).arg(self.commit).stderr(Stdio::inherit()).output()?;
         ensure!(output.status.success(), "scripts/released.sh {} ended with {}", self.commit, output.status);
         Ok(String::from_utf8(output.stdout)?.trim_end().into())
     }
+
+    fn is_declared_by(self, test: &str, under_test: Self) -> bool {
+        // `at_least` can select a later release than the one under test.
+        (test.ends_with("_beside_release") && self.level >= under_test.level)
+            || (test.ends_with("_beside_0_3") && self == Self::V0_3)
+            || test == "golden::write_the_manifest"
+    }
+}
+
+#[test]
+fn unmarked_test_is_refused_a_released_program() {
+    let error = Release::NEWEST.binary().expect_err("this test has no suffix").to_string();
+    assert!(error.contains("unmarked_test_is_refused_a_released_program runs the program"), "{error}");
+}
+
+#[test]
+fn suffix_must_match_the_program() {
+    assert!(Release::NEWEST.is_declared_by("a_beside_release", Release::NEWEST));
+    assert!(Release::V0_3.is_declared_by("a_beside_release", Release::V0_1));
+    assert!(Release::V0_3.is_declared_by("a_beside_0_3", Release::NEWEST));
+    assert!(!Release::V0_3.is_declared_by("a_beside_release", Release::NEWEST));
+    assert!(!Release::NEWEST.is_declared_by("a_beside_0_3", Release::NEWEST));
 }
 
 /// The scripts find the releases by their directories.

@@ -8,7 +8,7 @@ mod table;
 use anyhow::{Context as _, Result, ensure};
 use client::{Client, Reason};
 use futures::future::LocalBoxFuture;
-use integration_tests::{ClusterOptions, Release, TestCluster, no_mounts_here, skipped};
+use integration_tests::{ClusterOptions, Release, TestCluster, create_master_key, no_mounts_here, skipped};
 
 use self::interfaces::{Interfaces, library};
 use self::table::TABLE;
@@ -106,19 +106,38 @@ async fn every_interface_reports_each_reason() -> Result<()> {
     interfaces.finish().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn released_namenodes_yield_the_same_reasons() -> Result<()> {
+async fn check_released_namenode(release: Release) -> Result<()> {
     if skipped("released_namenodes_yield_the_same_reasons", &[no_other_users_here()]) {
         return Ok(());
     }
-    let release = Release::under_test()?;
-    let cluster = TestCluster::start(ClusterOptions { program: Some(release.binary()?), ..options() }).await?;
+    let options = ClusterOptions { program: Some(release.binary()?), master_key: release.level >= 4, ..options() };
+    let mut cluster = TestCluster::start(options).await?;
     let client = cluster.client().await?;
-    for row in TABLE.iter().filter(|row| row.since <= release.level) {
+    let mut rows: Vec<_> = TABLE.iter().filter(|row| row.since <= release.level).collect();
+    // This row comes last, because it loses the master key.
+    rows.sort_by_key(|row| row.reason == Reason::KeyUnavailable);
+    for row in rows {
         row.prepare(&cluster, &client).await?;
+        if row.reason == Reason::KeyUnavailable {
+            cluster.stop("nn1").await?;
+            std::fs::remove_file(cluster.master_key_file())?;
+            create_master_key(&cluster.master_key_file())?;
+            cluster.spawn("nn1")?;
+        }
         let actual = row.run_requests(&cluster, library(&cluster, row)).await?;
         ensure!(actual == Some((Some(row.reason), row.library.1)), "{release:?}, {:?}: {actual:?}", row.reason);
     }
     client.close().await?;
     cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn released_namenodes_yield_the_same_reasons_beside_release() -> Result<()> {
+    check_released_namenode(Release::under_test()?).await
+}
+
+/// The errors of 0.3.0 have no parts, so the client derives their reasons from the messages.
+#[tokio::test(flavor = "multi_thread")]
+async fn released_namenodes_yield_the_same_reasons_beside_0_3() -> Result<()> {
+    check_released_namenode(Release::V0_3).await
 }

@@ -115,13 +115,11 @@ async fn killed_mount_leaves_whole_pages() -> Result<()> {
     cluster.finish(&[]).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn released_namenode_accepts_them() -> Result<()> {
-    if skipped("released_namenode_accepts_them", &[no_mounts_here()]) {
+async fn write_to_released_namenode(release: Release) -> Result<()> {
+    if skipped("split commits with a released namenode", &[no_mounts_here()]) {
         return Ok(());
     }
-    let (cluster, client) =
-        start(ClusterOptions { program: Some(Release::under_test()?.binary()?), ..options() }).await?;
+    let (cluster, client) = start(ClusterOptions { program: Some(release.binary()?), ..options() }).await?;
     let length = create_fragmented(&client, "/file", 10_100).await?.len();
     let mount = TestMount::start(&cluster, &[])?;
     let file = File::options().write(true).open(mount.path().join("file"))?;
@@ -141,4 +139,15 @@ async fn released_namenode_accepts_them() -> Result<()> {
     drop(file);
     mount.finish().await?;
     cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_namenode_accepts_them_beside_release() -> Result<()> {
+    write_to_released_namenode(Release::under_test()?).await
+}
+
+/// A namenode of 0.3.0 predates split commits, and its errors have no parts.
+#[tokio::test(flavor = "multi_thread")]
+async fn old_namenode_accepts_them_beside_0_3() -> Result<()> {
+    write_to_released_namenode(Release::V0_3).await
 }

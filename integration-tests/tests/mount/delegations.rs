@@ -258,18 +258,26 @@ async fn deferred_changes_are_visible_to_all_readers() -> Result<()> {
             Client::connect(Config { namenodes, read_from: ReadFrom::Any, ..cluster.client_config()? }).await?;
         holders.push(defer_in(&cluster, member).await?);
         reader.stat(client::Path::parse(format!("/{member}/new").as_bytes())?).await?;
-
-        let directory = format!("released-{member}");
-        holders.push(defer_in(&cluster, &directory).await?);
-        let mut stat = Command::new(Release::under_test()?.binary()?);
-        stat.env("ASHLAR_CLUSTER", cluster.client_config()?.namenodes.join(",")).env("ASHLAR_READ_FROM", "any");
-        let output = stat.args(["fs", "stat", &format!("/{directory}/new")]).output()?;
-        ensure!(output.status.success(), "{output:?}");
     }
     let objects = cluster.client().await?.objects();
     objects.create_bucket("bucket", &client::Path::parse(b"/bucket")?, 0o755).await?;
     holders.push(defer_in(&cluster, "bucket").await?);
     objects.head("bucket", b"new/").await?;
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deferred_changes_are_visible_beside_release() -> Result<()> {
+    let released = Release::under_test()?.binary()?;
+    let cluster = TestCluster::start(ClusterOptions::default()).await?;
+    let mut holders = Vec::new();
+    for directory in ["a", "b", "c"] {
+        let mut stat = Command::new(&released);
+        stat.env("ASHLAR_CLUSTER", cluster.client_config()?.namenodes.join(",")).env("ASHLAR_READ_FROM", "any");
+        holders.push(defer_in(&cluster, directory).await?);
+        let output = stat.args(["fs", "stat", &format!("/{directory}/new")]).output()?;
+        ensure!(output.status.success(), "{output:?}");
+    }
     cluster.finish(&[]).await
 }
 

@@ -79,12 +79,6 @@ async fn every_client_sees_synced_writes() -> Result<()> {
     file.check(&cat(&cluster, "/d/mount")?)?;
     drop(file);
 
-    let mut released = Command::new(Release::under_test()?.binary()?);
-    let file = create_journaled(&cluster, &mount, "released").await?;
-    released.env("ASHLAR_CLUSTER", cluster.client_config()?.namenodes.join(","));
-    file.check(&released.args(["fs", "cat", "/d/released"]).output()?.stdout)?;
-    drop(file);
-
     let directory = client::Path::parse(b"/d")?;
     cluster.client().await?.objects().create_bucket("bucket", &directory, 0o755).await?;
     let file = create_journaled(&cluster, &mount, "object").await?;
@@ -99,6 +93,22 @@ async fn every_client_sees_synced_writes() -> Result<()> {
     ensure!(cat(&cluster, "/d/.snapshot/s/snapshot")? == content);
     drop(file);
     tokio::try_join!(mount.finish(), other.finish())?;
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn synced_writes_are_visible_beside_release() -> Result<()> {
+    if crate::skipped("synced_writes_are_visible_beside_release") {
+        return Ok(());
+    }
+    let cluster = TestCluster::start(options()).await?;
+    let mount = TestMount::start(&cluster, DEFERRING)?;
+    let mut released = Command::new(Release::under_test()?.binary()?);
+    let file = create_journaled(&cluster, &mount, "released").await?;
+    released.env("ASHLAR_CLUSTER", cluster.client_config()?.namenodes.join(","));
+    file.check(&released.args(["fs", "cat", "/d/released"]).output()?.stdout)?;
+    drop(file);
+    mount.finish().await?;
     cluster.finish(&[]).await
 }
 
