@@ -10,6 +10,7 @@ import trustme
 from botocore.config import Config
 from harness.cluster import IS_ENCRYPTED, Cluster
 from harness.commands import ASHLAR, TOOLS
+from harness.settings import read, write
 from harness.wait import TIMEOUT
 
 # boto3 generates the class at run time.
@@ -21,18 +22,20 @@ class S3Cluster(Cluster):
     """A cluster whose processes have the default settings. `serve` starts it."""
 
     endpoint: str
-    # The id and the secret of the access key of the user who runs the tests.
+    # The id and the secret of the superuser's access key.
     key: tuple[str, str]
 
     def __init__(self, root: Path, nodes: int = 3, program: str = ASHLAR, encrypted: bool = IS_ENCRYPTED) -> None:
         super().__init__(program, root, nodes, variables={}, encrypted=encrypted)
         self.authority = root / "ca.pem"
+        # The user who runs the namenodes may act as any user, so the tests are the same with and without root.
+        write(self.client_config, read(self.client_config), {"client": {"user": {"uid": 0, "gid": 0, "groups": []}}})
 
     def serve(self, variables: dict[str, str] | None = None, **settings: Any) -> None:
         """Starts the servers, and a gateway of this version with these settings."""
         self.start()
         self.endpoint = self.start_s3({"s3": settings}, program=ASHLAR, variables=variables)
-        self.key = self.access_key(os.getuid())
+        self.key = self.access_key(0)
 
     def start_tls_gateway(self, name: str, **settings: Any) -> str:
         """Starts a further gateway with a certificate from `authority`, and returns its URL."""
