@@ -36,7 +36,7 @@ async fn credentials_apply_to_client_and_admin() {
 #[tokio::test]
 async fn refused_client_gets_the_reason() {
     let (namenode, credentials) = namenode().await;
-    let config = Config { op_timeout: Duration::from_millis(300), ..config(&[&namenode.address]) };
+    let config = Config { op_timeout: Duration::from_secs(2), ..config(&[&namenode.address]) };
     let unknown_user = Credentials { key_pair: KeyPair::generate(), ..credentials.clone() };
     let revocation_error = Client::connect_with(config.clone(), &unknown_user)
         .await

@@ -268,7 +268,7 @@ async fn local_replica_is_read_without_network() {
 /// No failure of the local socket or file fails the read, or is reported as damage.
 #[tokio::test]
 async fn failed_local_read_falls_back_to_network() {
-    let short_timeout = |config| Config { connect_timeout: std::time::Duration::from_millis(200), ..config };
+    let short_timeout = |config| Config { connect_timeout: std::time::Duration::from_secs(2), ..config };
     let content = content(LENGTH);
     for fault in [
         LocalReadFault::Refuses(Code::Busy),

@@ -114,7 +114,7 @@ async fn timeout_names_the_unresponsive_namenode() {
     let client = Client::connect(config).await.expect("connected");
     let start = Instant::now();
     let error = client.stat(&path("/a")).await.expect_err("the namenode never replies");
-    assert!(start.elapsed() < Duration::from_secs(5));
+    assert!(start.elapsed() < Config::default().op_timeout / 2, "the configured timeout applies");
     assert_eq!(error.code(), Code::TimedOut);
     assert!(error.to_string().contains(&namenode.address), "{error}");
 }

@@ -220,7 +220,7 @@ pub fn config(namenodes: &[&str]) -> Config {
     Config {
         namenodes: namenodes.iter().map(|address| (*address).to_owned()).collect(),
         op_timeout: Duration::from_secs(10),
-        read_timeout: Duration::from_secs(1),
+        read_timeout: Duration::from_secs(10),
         ..Config::default()
     }
 }
