@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use proto::v1;
 use proto::v1::datanodes_client::DatanodesClient;
@@ -363,7 +363,7 @@ impl FakeDatanodeClient {
 
     async fn send(&self, address: SocketAddr, request: v1::HeartbeatRequest) -> Option<v1::HeartbeatReply> {
         let mut client = DatanodesClient::connect(format!("http://{address}")).await.ok()?;
-        let reply = tokio::time::timeout(Duration::from_secs(5), client.heartbeat(request)).await;
+        let reply = tokio::time::timeout(DEADLINE, client.heartbeat(request)).await;
         reply.expect("a reply before the deadline").ok().map(tonic::Response::into_inner)
     }
 }

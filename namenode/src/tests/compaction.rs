@@ -13,7 +13,7 @@ use super::leader::fast_settings;
 const PIECES: u32 = 20;
 const PIECE: u64 = 100;
 
-/// Starts a cluster with three datanodes and a file of short extents. The file outlives the client's session.
+/// Starts a cluster with three datanodes and a file of short extents.
 async fn fragmented_file() -> (NamenodeCluster, Vec<FakeDatanodeClient>, StreamTestClient) {
     let cluster = NamenodeCluster::with(
         1,

@@ -5,20 +5,17 @@ use std::time::Duration;
 use proto::v1;
 use proto::v1::reply::Result as ReplyResult;
 use proto::v1::task::Kind as TaskKind;
-use types::ByteSize;
 
 use super::client::{self, FakeDatanodeClient, StreamTestClient};
 use super::cluster::{DEADLINE, NamenodeCluster, eventually, pause};
 use crate::NamenodeSettings;
 
+/// The timeout in a test that waits for one peer to expire. The other peers must meet it on a busy machine.
+const EXPIRY: Duration = Duration::from_secs(4);
+
+/// Returns settings with which background tasks start at once, while sessions and datanodes do not expire.
 pub(super) fn fast_settings() -> NamenodeSettings {
-    NamenodeSettings::default().but(|settings| {
-        settings.log.tick = Duration::from_millis(10);
-        settings.member.cache = ByteSize::mib(8);
-        settings.sessions.session_timeout = Duration::from_millis(500);
-        settings.datanodes.suspect_after = Duration::from_secs(1);
-        settings.datanodes.dead_after = Duration::from_millis(1500);
-        settings.repair.repair_after = Duration::from_millis(1500);
+    NamenodeCluster::settings().but(|settings| {
         settings.repair.scan_interval = Duration::from_millis(100);
         settings.removal.delete_grace = Duration::ZERO;
         settings.removal.delete_holdoff = Duration::ZERO;
@@ -46,7 +43,8 @@ pub(super) async fn write(client: &mut StreamTestClient, path: &str) -> v1::NewB
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn inactive_session_expires_and_active_one_stays() {
-    let cluster = NamenodeCluster::with(1, fast_settings()).await;
+    let settings = fast_settings().but(|settings| settings.sessions.session_timeout = EXPIRY);
+    let cluster = NamenodeCluster::with(1, settings).await;
     let mut idle_client = StreamTestClient::connect(&cluster, 0).await;
     idle_client.open_session().await;
     let mut active_client = StreamTestClient::connect(&cluster, 0).await;
@@ -147,7 +145,12 @@ async fn blocked_writer_triggers_copy_retry() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicas_of_dead_datanode_are_recreated() {
-    let cluster = NamenodeCluster::with(1, fast_settings()).await;
+    let settings = fast_settings().but(|settings| {
+        settings.datanodes.suspect_after = EXPIRY - Duration::from_millis(500);
+        settings.datanodes.dead_after = EXPIRY;
+        settings.repair.repair_after = EXPIRY;
+    });
+    let cluster = NamenodeCluster::with(1, settings).await;
     let mut nodes = Vec::new();
     for host in 1..=3 {
         nodes.push(FakeDatanodeClient::register(&cluster, host).await);

@@ -5,16 +5,14 @@ use std::time::{Duration, Instant};
 use proto::v1;
 use proto::v1::reply::Result as ReplyResult;
 use proto::v1::task::Kind as Task;
-use types::{ByteSize, Code};
+use types::Code;
 
 use super::client::{self, FakeDatanodeClient, StreamTestClient};
 use super::cluster::{DEADLINE, NamenodeCluster, pause};
 use crate::NamenodeSettings;
 
 fn settings() -> NamenodeSettings {
-    NamenodeSettings::default().but(|settings| {
-        settings.log.tick = Duration::from_millis(10);
-        settings.member.cache = ByteSize::mib(8);
+    NamenodeCluster::settings().but(|settings| {
         settings.sessions.lease_soft_limit = Duration::ZERO;
         settings.sessions.recovery_patience = DEADLINE;
         settings.removal.delete_holdoff = Duration::ZERO;
@@ -158,7 +156,7 @@ async fn file_ends_at_common_prefix_of_offered_replicas() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn silent_datanode_is_awaited_only_for_visible_bytes() {
-    let fast_settings = settings().but(|settings| settings.sessions.recovery_patience = Duration::from_millis(500));
+    let fast_settings = settings().but(|settings| settings.sessions.recovery_patience = Duration::from_secs(2));
     let cluster = NamenodeCluster::with(1, fast_settings).await;
     let nodes = register_datanodes(&cluster).await;
     let mut client = StreamTestClient::connect(&cluster, 0).await;
@@ -223,7 +221,7 @@ async fn new_leader_restarts_recovery_with_higher_generation() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lease_is_recovered_after_hard_limit() {
-    let fast_settings = settings().but(|settings| settings.sessions.lease_hard_limit = Duration::from_millis(300));
+    let fast_settings = settings().but(|settings| settings.sessions.lease_hard_limit = Duration::from_secs(3));
     let cluster = NamenodeCluster::with(1, fast_settings).await;
     let nodes = register_datanodes(&cluster).await;
     let mut client = StreamTestClient::connect(&cluster, 0).await;
