@@ -4,12 +4,17 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, geteuid, kill_process};
 
 use crate::wait::until;
 
-/// Returns the reason why strace is unavailable on this machine, or `None` if it is installed.
+/// Returns the reason why strace is unavailable on this machine, or `None` if it can attach to a process.
 pub fn no_strace_here() -> Option<&'static str> {
+    // With Yama's default, an ordinary user's strace can trace only its own descendants.
+    let scope = std::fs::read_to_string("/proc/sys/kernel/yama/ptrace_scope").unwrap_or_default();
+    if matches!((scope.trim(), geteuid().is_root()), ("1" | "2", false) | ("3", _)) {
+        return Some("kernel.yama.ptrace_scope forbids attaching to a process");
+    }
     let probe = Command::new("strace").arg("-V").output();
     if probe.is_err() { Some("there is no strace") } else { None }
 }

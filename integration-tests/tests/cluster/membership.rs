@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{ClusterOptions, TestCluster, until};
+use integration_tests::{ClusterOptions, SyscallFault, TestCluster, no_strace_here, skipped, until};
 use serde_json::Value;
 
 fn members(cluster: &TestCluster) -> Result<Vec<Value>> {
@@ -109,24 +109,16 @@ async fn group_grows_to_five_and_shrinks_to_three() -> Result<()> {
 /// A failed sync is not retried: the process exits, and the other members continue.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failed_sync_stops_namenode() -> Result<()> {
-    if Command::new("strace").arg("-V").output().is_err() {
-        #[expect(clippy::print_stderr, reason = "a skipped test is reported")]
-        {
-            eprintln!("SKIPPED: failed_sync_stops_namenode: there is no strace");
-        }
+    if skipped("failed_sync_stops_namenode", &[no_strace_here()]) {
         return Ok(());
     }
     let mut cluster = TestCluster::start(ClusterOptions::default()).await?;
     let victim = cluster.leader().await?;
-    let pid = cluster.pid(&victim)?.to_string();
-    let inject = "inject=fdatasync,fsync:error=EIO";
-    let mut tracer = Command::new("strace");
-    let tracer = tracer.args(["-f", "-q", "-o", "/dev/null", "-e", "trace=fdatasync,fsync", "-e", inject, "-p", &pid]);
-    let mut strace = tracer.spawn()?;
+    let injection = SyscallFault::inject(cluster.pid(&victim)?, "fdatasync,fsync", "error=EIO", None).await?;
     // Only a member with a working disk can acknowledge the change.
     until("a mkdir succeeds", async || Ok(cluster.ashlar(&["fs", "mkdir", "-p", "/made"]).is_ok())).await?;
     cluster.wait_for_crash(&victim).await?;
-    strace.wait()?;
+    drop(injection);
     ensure!(cluster.leader().await? != victim);
     cluster.spawn(&victim)?;
     cluster.until_healthy().await?;
