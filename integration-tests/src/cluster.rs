@@ -109,8 +109,12 @@ impl ClusterOptions {
     }
 
     /// Shortens the timeouts, so that a dead datanode is detected and its replicas are repaired within seconds.
+    ///
+    /// A heartbeat can be two seconds late on a busy machine before its datanode becomes suspect. With a longer
+    /// `suspect_after`, a short suspension would cause the finding `slow-datanode`, which lasts a minute.
     pub fn fast_repair(self) -> Self {
-        self.with("ASHLAR_NAMENODE__SUSPECT_AFTER", "2s")
+        self.with("ASHLAR_DATANODE__HEARTBEAT", "500ms")
+            .with("ASHLAR_NAMENODE__SUSPECT_AFTER", "2500ms")
             .with("ASHLAR_NAMENODE__DEAD_AFTER", "3s")
             .with("ASHLAR_NAMENODE__REPAIR_AFTER", "4s")
             .with("ASHLAR_NAMENODE__SCAN_INTERVAL", "500ms")

@@ -16,6 +16,8 @@ use crate::doctor::{until_finding, until_no_findings};
 async fn files() -> Result<()> {
     let options = ClusterOptions { namenodes: 1, superuser: true, ..ClusterOptions::default() }
         .with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "30s")
+        // The pause of `slow_datanode` must stay below this, also if a busy machine prolongs it.
+        .with("ASHLAR_NAMENODE__SUSPECT_AFTER", "15s")
         .with("ASHLAR_NAMENODE__SCAN_INTERVAL", "500ms");
     let mut cluster = TestCluster::start(options).await?;
     let local = cluster.root().join("local");

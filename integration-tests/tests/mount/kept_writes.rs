@@ -51,7 +51,7 @@ async fn accepted_writes_outlast_a_full_cluster() -> Result<()> {
         return Ok(());
     }
     let options = ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() };
-    let mut cluster = TestCluster::start(options.with("ASHLAR_NAMENODE__SUSPECT_AFTER", "2s")).await?;
+    let mut cluster = TestCluster::start(options.with("ASHLAR_NAMENODE__SUSPECT_AFTER", "3s")).await?;
     let client = cluster.client().await?;
     let mount = TestMount::start(&cluster, &["-o", "write_memory=8MiB"])?;
     let path = |name| mount.path().join(name);

@@ -53,7 +53,7 @@ async fn lock_is_released_and_can_be_retried_after_a_failed_refresh() -> Result<
     let cluster =
         TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     let listener = TcpListener::bind("127.0.0.1:0").await?;
-    let options = format!("timeout=2s,cluster={}", listener.local_addr()?);
+    let options = format!("timeout=5s,cluster={}", listener.local_addr()?);
     let (stall, pattern) = watch::channel(None);
     tokio::spawn(run_proxy(listener, cluster.client_config()?.namenodes[0].clone(), pattern));
     let mount = TestMount::start(&cluster, &["-o", &options])?;

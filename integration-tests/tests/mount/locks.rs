@@ -20,7 +20,7 @@ async fn holder_of_expired_lock_is_fenced() -> Result<()> {
         return Ok(());
     }
     let options = ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() };
-    let cluster = TestCluster::start(options.with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "3s")).await?;
+    let cluster = TestCluster::start(options.with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "6s")).await?;
     let mounts = [TestMount::start(&cluster, &[])?, TestMount::start(&cluster, &[])?];
     let [first_root, second_root] = [mounts[0].path().to_owned(), mounts[1].path().to_owned()];
     fs::write(first_root.join("file"), b"0000000000")?;

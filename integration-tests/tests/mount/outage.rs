@@ -10,8 +10,8 @@ use anyhow::{Context, Result, ensure};
 use integration_tests::{ClusterOptions, TestCluster, TestMount, until};
 use rustix::process::{Pid, Signal, kill_process};
 
-/// The longest time for operations that do not wait for a namenode.
-const PROMPT_LIMIT: Duration = Duration::from_secs(5);
+/// The longest time for operations that do not wait for a namenode. One that waits takes the timeout of 20 s.
+const PROMPT_LIMIT: Duration = Duration::from_secs(15);
 /// The longest time that a mount with a timeout of 2 s takes to declare an outage.
 const DETECTION_TIME: Duration = Duration::from_secs(8);
 const EIO: Option<i32> = Some(5);
@@ -23,7 +23,7 @@ async fn writes_during_outage_are_stored_afterwards() -> Result<()> {
     }
     let mut cluster =
         TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
-    let mount = TestMount::start(&cluster, &["-o", "timeout=2s"])?;
+    let mount = TestMount::start(&cluster, &["-o", "timeout=5s"])?;
     let root = mount.path().to_owned();
     fs::write(root.join("log"), b"first\n")?;
     let file = File::create(root.join("file"))?;

@@ -1,12 +1,12 @@
 //! Quotas on a mount: the error comes from a call that programs check, and no other data is lost.
 
 use std::fs::{self, File};
-use std::os::unix::fs::FileExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use integration_tests::{ClusterOptions, TestCluster, TestMount};
+use integration_tests::{ClusterOptions, TestCluster, TestMount, until};
 use rustix::fs::{FallocateFlags, fallocate};
 
 const EDQUOT: Option<i32> = Some(122);
@@ -31,7 +31,10 @@ async fn check_full_quota(option: &str) -> Result<()> {
     let quota_dir = root.join("small");
     fs::create_dir_all(quota_dir.join("below"))?;
     fs::write(quota_dir.join("full"), vec![1; MIB])?;
-    cluster.ashlar(&["fs", "quota", "--space", "1MiB", "/small"])?;
+    File::open(quota_dir.join("full"))?.sync_all()?;
+    // The mount receives a quota asynchronously, with the attributes of the directory. The mode shows when it has them.
+    cluster.shell("ashlar fs quota --space 1MiB /small && ashlar fs chmod 751 /small")?;
+    until("the mount knows the quota", async || Ok(fs::metadata(&quota_dir)?.mode() & 0o777 == 0o751)).await?;
     // A shell checks the result of write(2), but not of close(2).
     let append = Command::new("bash").args(["-c", "echo more >>full"]).current_dir(&quota_dir).output()?;
     ensure!(!append.status.success(), "{append:?}");
@@ -87,6 +90,8 @@ async fn statfs_keeps_last_values_during_outage() -> Result<()> {
     let blocks = || -> Result<Vec<u64>> {
         directories.iter().map(|directory| Ok(rustix::fs::fstatvfs(directory)?.f_blocks)).collect()
     };
+    // After a slow query, the mount reports the figures of the parent.
+    until("the quota is reported", async || Ok(blocks()?[1] == MIB as u64 / 4096)).await?;
     let initial_blocks = blocks()?;
     ensure!(initial_blocks[1] == MIB as u64 / 4096 && initial_blocks[0] > initial_blocks[1], "{initial_blocks:?}");
     cluster.kill_all()?;

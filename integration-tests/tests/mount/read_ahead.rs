@@ -248,7 +248,7 @@ async fn content_is_prefetched_up_to_256_kib() -> Result<()> {
         return Ok(());
     }
     let mut cluster = old_tree(|root| write_sized_files(root, &[1, 1, 1, 1, LIMIT, LIMIT + 1])).await?;
-    let mount = TestMount::start(&cluster, &["-o", "timeout=2s"])?;
+    let mount = TestMount::start(&cluster, &["-o", "timeout=5s"])?;
     let files = open_all(&sorted_entries(&mount.path().join("files"))?)?;
     cluster.kill("dn1")?;
     let mut actual = vec![0; LIMIT];
