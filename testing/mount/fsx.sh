@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Holds a mount against fsx, which makes random changes of a file in every way that there is and knows what it must hold.
-# ASHLAR names the binary. Runs for ASHLAR_FSX_SECONDS (30 by default), with a new seed from time to time; with
+# ASHLAR names the binary. Runs consecutive seeds from ASHLAR_TEST_SEED on: three, or as many as start within ASHLAR_FSX_SECONDS; with
 # ASHLAR_FSX_SEED, that one alone.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -48,13 +48,19 @@ run() {
     rm -f "$point/fsx-$2"
     runs=$((runs + 1))
 }
-until=$((SECONDS + ${ASHLAR_FSX_SECONDS:-30}))
-while [ "$SECONDS" -lt "$until" ]; do
-    seed=${ASHLAR_FSX_SEED:-$((RANDOM * 32768 + RANDOM))}
+first=${ASHLAR_FSX_SEED:-${ASHLAR_TEST_SEED:-1}}
+started=$SECONDS
+for ((seed = first; ; seed++)); do
+    echo "ASHLAR_FSX_SEED=$seed"
     run "$seed" 12000 1500
     run "$seed" 262144 1500
     run "$seed" 4000000 500
     [ -z "${ASHLAR_FSX_SEED:-}" ] || break
+    if [ -n "${ASHLAR_FSX_SECONDS:-}" ]; then
+        ((SECONDS - started < ASHLAR_FSX_SECONDS)) || break
+    else
+        ((seed + 1 - first < 3)) || break
+    fi
 done
 finish_mounted
 echo "fsx: no difference in $runs runs (${SECONDS}s)"

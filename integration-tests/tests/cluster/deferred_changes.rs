@@ -10,10 +10,10 @@ use client::{
     NewHandleFile, Place, Timestamp, User, XattrMode,
 };
 use futures::future::{join_all, try_join_all};
-use integration_tests::{ClusterOptions, TestCluster};
+use integration_tests::{ClusterOptions, TestCluster, test_seed};
 use proptest::prelude::*;
 use proptest::strategy::ValueTree as _;
-use proptest::test_runner::TestRunner;
+use proptest::test_runner::{RngSeed, TestRunner};
 use types::acl::Acl;
 
 /// The default number of random histories. `ASHLAR_DEFERRED_HISTORIES` overrides it.
@@ -230,7 +230,8 @@ async fn deferred_changes_match_committed_changes() -> Result<()> {
     let direct_client = cluster.client().await?;
     let count = std::env::var("ASHLAR_DEFERRED_HISTORIES").map_or(Ok(HISTORIES), |text| text.parse())?;
     let steps = prop::collection::vec((0..39_u8, prop::array::uniform4(0..840_usize)), 10..240);
-    let mut runner = TestRunner::deterministic();
+    let mut runner =
+        TestRunner::new(ProptestConfig { rng_seed: RngSeed::Fixed(test_seed()), ..ProptestConfig::default() });
     let histories: Vec<_> =
         (0..count).map(|_| steps.new_tree(&mut runner).expect("the strategy has no filter").current()).collect();
     let deferred_count = AtomicUsize::new(0);

@@ -4,15 +4,15 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use client::objects::{Condition, PutOptions};
 use client::{Client, Config, CreateOptions, Error, ReadFrom};
 use integration_tests::linearizability::{RegisterAction, RegisterOperation, RegisterOutcome, RegisterValue, check};
-use integration_tests::{ClusterOptions, Pattern, TestCluster, until};
+use integration_tests::{ClusterOptions, Pattern, SearchEnd, TestCluster, test_seed, until};
 use types::{Code, ErrorKind, Path};
 
 use crate::erasure_coding::ScrapedMetrics;
@@ -28,11 +28,12 @@ const KEY_COUNTS: [(WritePath, usize); 3] = [(WritePath::Inline, 5), (WritePath:
 const BUCKET: &str = "bucket";
 const NAMENODES: [&str; 3] = ["nn1", "nn2", "nn3"];
 
-const DURATION: Duration = Duration::from_secs(12);
+/// The default number of faults: one of each kind, and a suspension of the leader that the transfer has chosen.
+const FAULTS: u64 = 5;
 const PAUSE: Duration = Duration::from_millis(3500);
 /// The number of replies required during each fault, and again after it.
 const REPLIES_PER_PHASE: u64 = 100;
-/// The minimum number of replies per client. Even clients with a short timeout reach it on a busy machine.
+/// The number of replies that the test awaits for each client.
 const MIN_REPLIES: usize = 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -169,14 +170,23 @@ fn outcome(result: Result<(), Error>, refusal_codes: &[Code]) -> Result<Register
 /// The state that the clients share with the fault injector.
 #[derive(Debug)]
 pub(crate) struct RunProgress {
+    pub(crate) seed: u64,
     pub(crate) start: Instant,
     pub(crate) replies: AtomicU64,
+    /// The number of clients that have [`MIN_REPLIES`].
+    served_clients: AtomicUsize,
     pub(crate) is_over: AtomicBool,
 }
 
 impl RunProgress {
     pub(crate) fn new() -> Arc<Self> {
-        Arc::new(Self { start: Instant::now(), replies: AtomicU64::new(0), is_over: AtomicBool::new(false) })
+        Arc::new(Self {
+            seed: test_seed(),
+            start: Instant::now(),
+            replies: AtomicU64::new(0),
+            served_clients: AtomicUsize::new(0),
+            is_over: AtomicBool::new(false),
+        })
     }
 }
 
@@ -201,16 +211,21 @@ impl RegisterClient {
 
     async fn work(mut self) -> Result<Vec<RegisterOperation>> {
         let keys = RegisterKey::all();
-        let rng = Pattern(self.id as u64);
+        let rng = Pattern((self.run.seed << 32) + self.id as u64);
         let mut rolls = (0_u64..).map(|index| {
             let bytes = rng.bytes(index * 8, 8);
             u64::from_le_bytes(bytes[..].try_into().expect("eight bytes"))
         });
         let mut roll = move |bound: u64| rolls.next().expect("the iterator is infinite") % bound;
+        let mut is_served = false;
         while !self.run.is_over.load(Ordering::Relaxed) {
             let key = &keys[roll(keys.len() as u64) as usize];
             let action = self.choose(key, roll(10));
             self.execute(key, action).await?;
+            if !is_served && reply_count(&self.history) >= MIN_REPLIES {
+                is_served = true;
+                self.run.served_clients.fetch_add(1, Ordering::Relaxed);
+            }
         }
         Ok(self.history)
     }
@@ -272,13 +287,13 @@ async fn wait_for_progress(run: &RunProgress, phase: &str) -> Result<()> {
     .await
 }
 
-/// Suspends the leader, suspends a follower, kills the leader and transfers leadership in turn, at least once each,
-/// until `duration` has passed.
-pub(crate) async fn inject_faults(cluster: &mut TestCluster, run: &RunProgress, duration: Duration) -> Result<()> {
+/// Suspends the leader, suspends a follower, kills the leader and transfers leadership in turn, at least once each.
+pub(crate) async fn inject_faults(cluster: &mut TestCluster, run: &RunProgress) -> Result<()> {
+    let end = SearchEnd::from_env("ASHLAR_LINEARIZABLE_SECONDS", FAULTS)?;
     let mut has_direct_queries = false;
     wait_for_progress(run, "before the first fault").await?;
     for round in 0.. {
-        if round >= 4 && run.start.elapsed() >= duration {
+        if round >= 4 && end.is_reached(round) {
             break;
         }
         has_direct_queries |= ScrapedMetrics::scrape(cluster).await?.get("direct_queries_total") > 0;
@@ -318,17 +333,8 @@ pub(crate) async fn inject_faults(cluster: &mut TestCluster, run: &RunProgress, 
     Ok(())
 }
 
-pub(crate) fn duration() -> Result<Duration> {
-    match std::env::var("ASHLAR_LINEARIZABLE_SECONDS") {
-        Ok(seconds) => Ok(Duration::from_secs(seconds.parse().context("ASHLAR_LINEARIZABLE_SECONDS")?)),
-        Err(std::env::VarError::NotPresent) => Ok(DURATION),
-        Err(error) => bail!("ASHLAR_LINEARIZABLE_SECONDS: {error}"),
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn history_is_linearizable_under_leader_faults() -> Result<()> {
-    let duration = duration()?;
     let mut cluster = TestCluster::start(ClusterOptions::default()).await?;
     let setup_client = cluster.client().await?;
     setup_client.objects().create_bucket(BUCKET, &Path::parse(b"/objects")?, 0o755).await?;
@@ -348,15 +354,19 @@ async fn history_is_linearizable_under_leader_faults() -> Result<()> {
             result
         }));
     }
-    let fault_result = inject_faults(&mut cluster, &run, duration).await;
+    let fault_result = inject_faults(&mut cluster, &run).await;
+    let all_served = until("every client has enough replies", async || {
+        let has_failed = fault_result.is_err() || run.is_over.load(Ordering::Relaxed);
+        Ok(has_failed || run.served_clients.load(Ordering::Relaxed) == workers.len())
+    })
+    .await;
     run.is_over.store(true, Ordering::Relaxed);
     let mut history = Vec::new();
     for worker in workers {
-        let operations = worker.await??;
-        ensure!(reply_count(&operations) >= MIN_REPLIES, "a client got only {} replies", reply_count(&operations));
-        history.extend(operations);
+        history.extend(worker.await??);
     }
     fault_result?;
+    all_served?;
 
     // Read every key once more, to detect lost writes.
     let mut reader = RegisterClient::new(0, setup_client, run);

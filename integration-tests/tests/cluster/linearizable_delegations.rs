@@ -11,7 +11,7 @@ use futures::future::{join_all, try_join_all};
 use integration_tests::linearizability::{RegisterAction, RegisterOperation, RegisterOutcome, RegisterValue, check};
 use integration_tests::{ClusterOptions, Pattern, TestCluster};
 
-use crate::linearizable::{RunProgress, duration, inject_faults};
+use crate::linearizable::{RunProgress, inject_faults};
 
 const CLIENTS: usize = 3;
 /// The number of operations per client and round.
@@ -70,7 +70,7 @@ async fn run_client(
     directories: &[InodeId],
     run: &RunProgress,
 ) -> Result<DelegationHistory> {
-    let rng = Pattern(directories[number].get()).bytes(0, 1 + 3 * STEPS);
+    let rng = Pattern((run.seed << 32) ^ directories[number].get()).bytes(0, 1 + 3 * STEPS);
     let mut history = DelegationHistory::default();
     for (step, roll) in rng[1..].chunks(3).enumerate() {
         let is_private = step < usize::from(rng[0] % PRIVATE_STEPS);
@@ -149,7 +149,7 @@ async fn deferred_changes_are_linearizable_under_leader_faults() -> Result<()> {
             Ok(history)
         }
     });
-    let fault_result = inject_faults(&mut cluster, &run, duration()?).await;
+    let fault_result = inject_faults(&mut cluster, &run).await;
     run.is_over.store(true, Ordering::Relaxed);
     let DelegationHistory { operations, deferred } = rounds.await??;
     fault_result?;

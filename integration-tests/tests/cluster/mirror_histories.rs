@@ -6,7 +6,7 @@ use std::task::Poll;
 use anyhow::{Context, Result, ensure};
 use client::objects::{ListKeys, MAX_KEYS, ObjectLock, PutOptions, Retention, RetentionMode, Versioning};
 use client::{Client, Code, CreateOptions, Mirror, MirrorOptions, Path, TransferProgress};
-use integration_tests::{Pattern, TestCluster};
+use integration_tests::{Pattern, TestCluster, seed_from};
 use types::{Timestamp, VersionId};
 
 use crate::mirror::Sites;
@@ -238,7 +238,7 @@ async fn mirror_of_a_bucket_has_the_same_versions() -> Result<()> {
     for cluster in [&sites.primary, &sites.standby] {
         cluster.create_encryption_key("versions")?;
     }
-    let first: u64 = std::env::var("ASHLAR_MIRROR_SEED").map_or(Ok(0), |seed| seed.parse())?;
+    let first = seed_from("ASHLAR_MIRROR_SEED")?;
     for seed in first..first + 2 {
         let bucket = format!("history-{seed}");
         let path = Path::parse(format!("/{bucket}").as_bytes())?;

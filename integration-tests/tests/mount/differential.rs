@@ -1,45 +1,54 @@
 //! Runs the same random operations on a mount and on a local file system, and compares all results.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::cell::Cell;
 
 use anyhow::Result;
-use integration_tests::{ClusterOptions, TestCluster, TestMount};
-use proptest::test_runner::{Config, TestCaseError, TestRunner};
+use integration_tests::{ClusterOptions, SearchEnd, TestCluster, TestMount, test_seed};
+use proptest::test_runner::{Config, RngSeed, TestCaseError, TestRunner};
 
 use crate::posix::{PosixSandbox, PosixStep, steps};
 
-/// The default duration of the search. `ASHLAR_DIFFERENTIAL_SECONDS` overrides it.
-const SECONDS: u64 = 20;
+/// The number of sequences in each mode, unless `ASHLAR_DIFFERENTIAL_SECONDS` sets a time.
+const SEQUENCES: u64 = 100;
+/// The time for shrinking a failing sequence, which must be printed before the test runner kills the test.
+const SHRINK_MILLIS: u32 = 120_000;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mount_behaves_like_local_file_system() -> Result<()> {
     if crate::skipped("mount_behaves_like_local_file_system") {
         return Ok(());
     }
-    tokio::try_join!(try_sequences("durability=close"), try_sequences("durability=fsync")).map(drop)
+    let seed = test_seed();
+    tokio::try_join!(try_sequences("durability=close", seed), try_sequences("durability=fsync", seed)).map(drop)
 }
 
-async fn try_sequences(option: &'static str) -> Result<()> {
-    let seconds = std::env::var("ASHLAR_DIFFERENTIAL_SECONDS").ok().and_then(|text| text.parse().ok());
+async fn try_sequences(option: &'static str, seed: u64) -> Result<()> {
     let cluster = TestCluster::start(ClusterOptions { namenodes: 1, ..ClusterOptions::default() }).await?;
     let mount = TestMount::start(&cluster, &["-o", option])?;
     // The default temporary directory may be a tmpfs, which behaves differently from a disk.
     let local = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
-    let deadline = Instant::now() + Duration::from_secs(seconds.unwrap_or(SECONDS));
+    let end = SearchEnd::from_env("ASHLAR_DIFFERENTIAL_SECONDS", SEQUENCES)?;
     let mount_root = mount.path().to_owned();
     let local_root = local.path().to_owned();
     tokio::task::spawn_blocking(move || {
-        let runs = AtomicU64::new(0);
+        let runs = Cell::new(0);
+        let has_failed = Cell::new(false);
         // A failing sequence is shrunk and printed, and should become a regression test.
-        let mut runner = TestRunner::new(Config { cases: u32::MAX, failure_persistence: None, ..Config::default() });
+        let mut runner = TestRunner::new(Config {
+            cases: u32::MAX,
+            failure_persistence: None,
+            max_shrink_time: SHRINK_MILLIS,
+            rng_seed: RngSeed::Fixed(seed),
+            ..Config::default()
+        });
         let outcome = runner.run(&steps(1..60), |steps| {
-            let run = runs.fetch_add(1, Ordering::Relaxed);
-            if Instant::now() > deadline {
+            let run = runs.replace(runs.get() + 1);
+            if end.is_reached(run) && !has_failed.get() {
                 // Reject all further cases, which aborts the runner without a failure.
-                return Err(TestCaseError::reject("time is over"));
+                return Err(TestCaseError::reject("the search is over"));
             }
             compare(&mount_root.join(run.to_string()), &local_root.join(run.to_string()), &steps)
+                .inspect_err(|_| has_failed.set(true))
         });
         match outcome {
             Err(proptest::test_runner::TestError::Abort(_)) => Ok(()),

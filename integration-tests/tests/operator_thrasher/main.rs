@@ -22,12 +22,12 @@ mod writers;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use integration_tests::{no_disks_here, no_mounts_here, skipped};
+use integration_tests::{SearchEnd, env_number, no_disks_here, no_mounts_here, seed_from, skipped};
 
 use world::OperatorState;
 
-const SEED: u64 = 1;
-const DURATION: Duration = Duration::from_secs(60);
+/// The largest number of episodes in a default run, after the opening one.
+const SHARE_SIZE: usize = 5;
 /// A longer run has several rounds, each with the next seed, a new cluster, and restores at its end.
 const ROUND: Duration = Duration::from_secs(300);
 /// Each round starts with one of these episodes, so that even a short one restores a cluster whose keys have changed.
@@ -90,35 +90,58 @@ episodes! {
     encryption::wrong_master_key,
 }
 
-fn env_number(variable: &str) -> Result<Option<u64>> {
-    let Ok(text) = std::env::var(variable) else { return Ok(None) };
-    Ok(Some(text.parse().with_context(|| format!("{variable}={text}"))?))
+const SHARES: usize = EPISODES.len().div_ceil(SHARE_SIZE);
+
+/// Returns the episodes of a default run. They are spread over the list, so that each run has several kinds.
+fn share(test_round: u64) -> Vec<&'static str> {
+    EPISODES.iter().copied().skip((test_round % SHARES as u64) as usize).step_by(SHARES).collect()
+}
+
+#[test]
+fn consecutive_shares_have_each_episode_once() {
+    let mut expected = EPISODES.to_vec();
+    expected.sort_unstable();
+    for first in [0, 1, u64::MAX - SHARES as u64] {
+        let mut episodes: Vec<_> = (first..first + SHARES as u64).flat_map(share).collect();
+        episodes.sort_unstable();
+        assert_eq!(episodes, expected);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[expect(clippy::print_stdout, reason = "the share is needed to repeat a failure")]
 async fn statements_stay_true_under_faults_and_operations() -> Result<()> {
     if skipped("the operator thrasher", &[no_disks_here(), no_mounts_here()]) {
         return Ok(());
     }
-    let seed = env_number("ASHLAR_THRASHER_SEED")?.unwrap_or(SEED);
-    let duration = env_number("ASHLAR_THRASHER_SECONDS")?.map_or(DURATION, Duration::from_secs);
+    let seed = seed_from("ASHLAR_THRASHER_SEED")?;
     let chosen = std::env::var("ASHLAR_THRASHER_EPISODES").ok();
     let episodes = chosen.as_ref().map_or_else(|| EPISODES.to_vec(), |names| names.split(',').collect());
-    let rounds = duration.as_secs().div_ceil(ROUND.as_secs()).max(1);
-    for round in 0..rounds {
-        run_round(seed + round, duration / rounds as u32, &episodes).await?;
+    let opening = |seed: u64| Some(OPENING_EPISODES[seed as usize % 2]).filter(|episode| episodes.contains(episode));
+    let Some(seconds) = env_number("ASHLAR_THRASHER_SECONDS")? else {
+        let test_round = env_number("ASHLAR_TEST_ROUND")?.unwrap_or(0);
+        println!("to repeat these episodes, set ASHLAR_TEST_ROUND={test_round}");
+        let mut episodes = if chosen.is_some() { episodes.clone() } else { share(test_round) };
+        episodes.retain(|episode| Some(*episode) != opening(seed));
+        return run_round(seed, opening(seed), &episodes, None).await;
+    };
+    let rounds = seconds.div_ceil(ROUND.as_secs()).max(1);
+    for seed in seed..seed + rounds {
+        run_round(seed, opening(seed), &episodes, Some(Duration::from_secs(seconds) / rounds as u32)).await?;
     }
     Ok(())
 }
 
+/// Runs `opening`, and then the episodes in a random order: repeatedly for `duration`, or else each of them once.
 #[expect(clippy::print_stdout, reason = "the seed and the episodes are needed to repeat a failure")]
-async fn run_round(seed: u64, duration: Duration, episodes: &[&str]) -> Result<()> {
+async fn run_round(seed: u64, opening: Option<&str>, episodes: &[&str], duration: Option<Duration>) -> Result<()> {
     let mut world = OperatorState::start(seed).await?;
     println!("ASHLAR_THRASHER_SEED={seed}: {world}");
     let start = Instant::now();
-    let mut remaining = vec![OPENING_EPISODES[seed as usize % 2]];
-    remaining.retain(|episode| episodes.contains(episode));
-    for turn in (seed..).take_while(|_| start.elapsed() < duration) {
+    let mut remaining = Vec::from_iter(opening);
+    let each_once = SearchEnd::Steps((remaining.len() + episodes.len()) as u64);
+    let end = duration.map_or(each_once, |duration| SearchEnd::Time(start + duration));
+    for turn in (seed..).take_while(|turn| !end.is_reached(turn - seed)) {
         encryption::switch_root_key(&world.cluster, turn)?;
         // Each episode has its turn before one is repeated.
         if remaining.is_empty() {

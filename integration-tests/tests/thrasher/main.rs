@@ -2,7 +2,7 @@
 //! killed, suspended and restarted, and replicas are corrupted and deleted. An external ledger records all acknowledged
 //! operations. After the cluster has healed, no data may be missing, under-replicated, leaked or stuck.
 //!
-//! `ASHLAR_THRASHER_SECONDS` sets the duration, and `ASHLAR_THRASHER_SEED` reproduces the faults of a run.
+//! `ASHLAR_THRASHER_SECONDS` sets the length of the plan, and `ASHLAR_THRASHER_SEED` reproduces the faults of a run.
 
 mod checks;
 mod corruption;
@@ -23,12 +23,15 @@ mod world;
 mod writing;
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use client::{Client, Config, User};
 use integration_tests::thrasher::{DATANODES, FeatureCoverage, ThrasherRng, fast_coding, plan, set_default_stage};
-use integration_tests::{ClusterOptions, TestCluster, TestMount, TestProvider, no_mounts_here, skipped};
+use integration_tests::{
+    ClusterOptions, TestCluster, TestMount, TestProvider, env_number, no_mounts_here, seed_from, skipped, until_ok,
+};
+use tokio::sync::oneshot;
 
 use feed::FeedConsumer;
 use history::SnapshotHistory;
@@ -40,6 +43,7 @@ use versions::VersionWriter;
 use worker::FileWorker;
 use world::ThrasherState;
 
+/// The length of the plan of faults. A slow machine takes longer for the same steps.
 const DURATION: Duration = Duration::from_secs(120);
 /// The number of workers with the default timeout, whose changes must all succeed.
 const NORMAL_WORKERS: u64 = 3;
@@ -73,16 +77,10 @@ fn options(provider: &TestProvider) -> ClusterOptions {
     .with("ASHLAR_DATANODE__SCRUB_INTERVAL", "60s")
 }
 
-fn env_number(variable: &str) -> Result<Option<u64>> {
-    let Ok(text) = std::env::var(variable) else { return Ok(None) };
-    Ok(Some(text.parse().with_context(|| format!("{variable}={text}"))?))
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 #[expect(clippy::print_stdout, reason = "the seed is needed to reproduce a failure")]
 async fn acknowledged_data_survives_random_faults() -> Result<()> {
-    let time_seed = SystemTime::now().duration_since(UNIX_EPOCH)?.as_nanos() as u64 % 1_000_000;
-    let seed = env_number("ASHLAR_THRASHER_SEED")?.unwrap_or(time_seed);
+    let seed = seed_from("ASHLAR_THRASHER_SEED")?;
     let duration = env_number("ASHLAR_THRASHER_SECONDS")?.map_or(DURATION, Duration::from_secs);
     println!("ASHLAR_THRASHER_SEED={seed} ASHLAR_THRASHER_SECONDS={}", duration.as_secs());
     // The error of a writer names only the last datanode that its pipeline has lost.
@@ -98,9 +96,8 @@ async fn acknowledged_data_survives_random_faults() -> Result<()> {
     cluster.finish(&[]).await
 }
 
-async fn sample_metrics(mut coverage: FeatureCoverage, run_state: Arc<ThrasherState>) -> FeatureCoverage {
-    while !run_state.is_over() {
-        tokio::time::sleep(SAMPLE_INTERVAL).await;
+async fn sample_metrics(mut coverage: FeatureCoverage, mut stop: oneshot::Receiver<()>) -> FeatureCoverage {
+    while tokio::time::timeout(SAMPLE_INTERVAL, &mut stop).await.is_err() {
         coverage.sample().await;
     }
     coverage
@@ -161,7 +158,8 @@ async fn thrash(
         let task = scans::run(client, mount.path().into(), Arc::clone(run_state), rng.child(u64::MAX - 4));
         scans = Some((tokio::spawn(task), mount));
     }
-    let coverage = tokio::spawn(sample_metrics(FeatureCoverage::new(cluster)?, Arc::clone(run_state)));
+    let (sampling, stop) = oneshot::channel();
+    let coverage = tokio::spawn(sample_metrics(FeatureCoverage::new(cluster)?, stop));
     let history =
         SnapshotHistory::new(Client::connect(superuser).await?, &standby.client().await?, Arc::clone(run_state))
             .await?;
@@ -173,6 +171,19 @@ async fn thrash(
     let sign_ins = tokio::spawn(sign_ins.run(Arc::clone(run_state)));
     let key_worker = tokio::spawn(key_worker.run());
     let fault_result = trouble::inject_faults(cluster, run_state, plan(seed, duration), rng.child(u64::MAX)).await;
+    drop(sampling);
+    let mut coverage = coverage.await?;
+    let progress = until_ok("the workers have done enough", async || {
+        if fault_result.is_err() {
+            return Ok(());
+        }
+        run_state.ensure_progress(duration)?;
+        coverage.sample().await;
+        coverage.read_audit_logs(cluster)?;
+        ensure!(coverage.is_complete() || duration < DURATION || !has_mount, "a feature was never used: {coverage}");
+        Ok(())
+    })
+    .await;
     run_state.end();
     for worker in workers {
         tokio::time::timeout(JOIN_TIMEOUT, worker).await.context("a worker hangs")???;
@@ -190,8 +201,6 @@ async fn thrash(
         tokio::time::timeout(JOIN_TIMEOUT, task).await.context("a scan hangs")???;
         mount.finish().await?;
     }
-    let mut coverage = coverage.await?;
-    coverage.read_audit_logs(cluster)?;
     println!("{coverage}");
     cluster.until_healthy().await?;
     feed.finish().await?;
@@ -203,6 +212,6 @@ async fn thrash(
     let violations = run_state.violations();
     ensure!(violations.is_empty(), "{}", violations.join("\n"));
     checks::check_healed(cluster, run_state, is_coded).await?;
-    ensure!(coverage.is_complete() || duration < DURATION || !has_mount, "a feature was never used: {coverage}");
-    run_state.ensure_progress(duration)
+    // This is reported last, because any other failure can be its cause.
+    progress
 }

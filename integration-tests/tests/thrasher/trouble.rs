@@ -11,6 +11,9 @@ use crate::corruption::Corruption;
 use crate::disks;
 use crate::world::ThrasherState;
 
+/// The largest delay that later steps make up for. More would take away the time that a node has to rejoin.
+const MAX_CATCH_UP: Duration = Duration::from_secs(2);
+
 /// The current outage of a former leader, with its name.
 enum LeaderOutage {
     Dead(String),
@@ -34,9 +37,11 @@ pub(crate) async fn inject_faults(
     let shared = Arc::clone(run_state);
     let corruption = tokio::task::spawn_blocking(move || corruption.run(&shared, damages));
     let mut injector = OutageInjector { cluster, leader: None };
+    let mut delay = Duration::ZERO;
     for (time, step) in outages {
+        delay = delay.max(run_state.elapsed().saturating_sub(time + MAX_CATCH_UP));
         // The plan is a schedule, so this waits for a time and not for a condition.
-        tokio::time::sleep(time.saturating_sub(run_state.elapsed())).await;
+        tokio::time::sleep((time + delay).saturating_sub(run_state.elapsed())).await;
         if injector.execute(step).await.with_context(|| format!("{step:?} at {time:?}"))? {
             run_state.record_fault(step.name());
         }

@@ -9,8 +9,7 @@ use anyhow::{Result, ensure};
 use integration_tests::thrasher::{Ledger, WorkerTask};
 use nonpoison::{Mutex, MutexGuard};
 
-/// The minimum number of successful tasks of each kind per minute. On a healthy cluster, one takes about ten
-/// milliseconds.
+/// The number of successful tasks of each kind that a run waits for, per minute of its plan.
 const MIN_TASKS_PER_MINUTE: u64 = 4;
 
 #[derive(Debug)]
@@ -106,7 +105,7 @@ impl ThrasherState {
 
     pub(crate) fn ensure_progress(&self, duration: Duration) -> Result<()> {
         let lagging = self.tasks_below_minimum(duration);
-        ensure!(lagging.is_empty(), "fewer than {MIN_TASKS_PER_MINUTE} tasks per minute succeeded for {lagging:?}");
+        ensure!(lagging.is_empty(), "too few tasks have succeeded of the kinds {lagging:?}");
         Ok(())
     }
 }

@@ -1,5 +1,8 @@
 //! Runs every target on its seeds and on deterministic random mutations of them.
 
+#[path = "../../../integration-tests/src/seed.rs"]
+pub mod seed;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -50,10 +53,10 @@ fn mutate(input: &mut Vec<u8>, other_seed: &[u8], rng: &mut ChaCha8Rng) {
 }
 
 /// Returns the first mutated input on which the target panics, if any.
-fn search(target: &FuzzTarget) -> Option<Vec<u8>> {
+fn search(target: &FuzzTarget, rng_seed: u64) -> Option<Vec<u8>> {
     let panics = |input: &[u8]| catch_unwind(AssertUnwindSafe(|| (target.run)(input))).is_err();
     let seeds = seeds(target);
-    let mut rng = ChaCha8Rng::seed_from_u64(1);
+    let mut rng = ChaCha8Rng::seed_from_u64(rng_seed);
     let mut inputs = (0..INPUTS_PER_TARGET).map(|_| {
         let mut input = seeds[random_below(&mut rng, seeds.len())].clone();
         for _ in 0..=random_below(&mut rng, MAX_MUTATIONS) {
@@ -85,11 +88,12 @@ fn every_seed_is_accepted() {
 
 #[test]
 fn mutated_seeds_never_panic() {
+    let rng_seed = seed::test_seed();
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let failures: Vec<String> = std::thread::scope(|scope| {
         let search_shard = |shard: usize| {
             let targets = TARGETS.iter().skip(shard).step_by(threads);
-            let failures = targets.filter_map(|target| Some((target.name, search(target)?)));
+            let failures = targets.filter_map(|target| Some((target.name, search(target, rng_seed)?)));
             failures.map(|(name, input)| format!("{name}: b\"{}\"", input.escape_ascii())).collect::<Vec<_>>()
         };
         let searches: Vec<_> = (0..threads).map(|shard| scope.spawn(move || search_shard(shard))).collect();

@@ -1,9 +1,21 @@
 //! The short run of the simulator that every change must pass.
 
+#[path = "../../../integration-tests/src/seed.rs"]
+pub mod seed;
+
 use std::ops::Range;
 
 /// The seeds that have failed in the past, each with the bug that it found. They are never removed.
 const REGRESSION_SEEDS: &str = include_str!("../seeds.txt");
+
+/// The first seed of the runs without a feed.
+const FIRST_SEED: u64 = 1_000_000;
+
+/// Returns `count` seeds from `first` on. Each test seed moves them by the 200 that the tests use.
+fn seed_range(first: u64, count: u64) -> Range<u64> {
+    let start = first + seed::test_seed().saturating_sub(1) * 200 % (sim::FIRST_FEED_SEED - FIRST_SEED);
+    start..start + count
+}
 
 fn run_seeds(seeds: impl Iterator<Item = u64>) -> sim::RunStatistics {
     let mut totals = sim::RunStatistics::default();
@@ -45,16 +57,16 @@ fn regression_seeds_pass() {
 /// The seeds are split over two tests, which run in parallel.
 #[test]
 fn first_hundred_seeds_pass() {
-    run_with_coverage(1_000_000..1_000_100);
+    run_with_coverage(seed_range(FIRST_SEED, 100));
 }
 
 #[test]
 fn second_hundred_seeds_pass() {
-    run_with_coverage(1_000_100..1_000_200);
+    run_with_coverage(seed_range(FIRST_SEED + 100, 100));
 }
 
 #[test]
 fn replayed_feed_reproduces_the_tree() {
-    let totals = run_seeds(sim::FIRST_FEED_SEED..sim::FIRST_FEED_SEED + 15);
+    let totals = run_seeds(seed_range(sim::FIRST_FEED_SEED, 15));
     assert!(totals.replayed > 1_000 && totals.terms > 20 && totals.crashes > 15, "{totals}");
 }
