@@ -105,7 +105,7 @@ class RawClient:
 def expect(answer: Response, status: int, code: str | None = None) -> Response:
     found = re.search(rb"<Code>(\w+)</Code>", answer[2])
     got = found[1].decode() if found else None
-    assert (answer[0], got) == (status, code), f"expected {status} {code}, got {answer[0]} {got}: {answer[2][:300]}"
+    assert (answer[0], got) == (status, code), f"expected {status} {code}, got {answer[0]} {got}: {answer[2][:300]!r}"
     return answer
 
 
