@@ -75,7 +75,7 @@ def stored(world, directory, name):
     return world.observer.cat_file(f"{directory}/{name}")
 
 
-@pytest.mark.parametrize("interface", WRITERS)
+@pytest.mark.parametrize("interface", [*WRITERS, "old-cli", "old-mount"])
 def test_writes(world, bucket, marked, interface):
     client = INTERFACES[interface](world, bucket, OWNER)
     for length in (INLINE, SMALL, LARGE):
@@ -245,7 +245,7 @@ def test_writes_beyond_a_quota(world, bucket, marked):
     world.clear_losses()
 
 
-@pytest.mark.parametrize("interface", WRITERS)
+@pytest.mark.parametrize("interface", [*WRITERS, "old-cli", "old-mount"])
 def test_writes_with_a_missing_parent(world, bucket, marked, interface):
     client = INTERFACES[interface](world, bucket, OWNER)
     if interface == "s3" or "write" in client.dialect.creates_parents:
@@ -296,14 +296,14 @@ def test_writes_under_a_disabled_key(world, bucket, marked):
     assert stored(world, bucket, "file") == content
 
 
-@pytest.mark.parametrize(("interface", "message"), [("old-cli", r"encrypt.*0\.4|0\.4.*encrypt"), ("old-mount", "not supported")])
+@pytest.mark.parametrize(("interface", "message"), [("cli-0.3", r"encrypt.*0\.4|0\.4.*encrypt"), ("mount-0.3", "not supported")])
 def test_released_program_is_refused(world, bucket, marked, interface, message):
     client = INTERFACES[interface](world, bucket, ROOT)
     for length in (INLINE, SMALL, LARGE):
         world.observer.pipe_file(f"{bucket}/file", content := marked(length))
         calls = [lambda: client.read("file"), lambda: client.write("new", marked(length))]
         # The mount appends to other files through preallocated blocks, which have their own test.
-        if interface == "old-cli" or length == INLINE:
+        if interface == "cli-0.3" or length == INLINE:
             calls.append(lambda: client.append("file", marked(length)))
         for call in calls:
             with pytest.raises(OSError, match=message):
@@ -312,7 +312,7 @@ def test_released_program_is_refused(world, bucket, marked, interface, message):
         assert stored(world, bucket, "file") == content
 
 
-@pytest.mark.parametrize("interface", ["old-cli", "old-mount"])
+@pytest.mark.parametrize("interface", ["old-cli", "old-mount", "cli-0.3", "mount-0.3"])
 def test_released_program_cannot_read_with_a_customer_key(world, marked, interface):
     client = INTERFACES["s3"](world, world.create_bucket(), OWNER)
     client.request("put_object", Key="object", Body=marked(SMALL), SSECustomerAlgorithm="AES256", SSECustomerKey=marked(32))
@@ -341,14 +341,14 @@ def test_released_program_leaves_no_plaintext_block(monkeypatch, tmp_path, is_re
     with world_module.running_world(os.environ["ASHLAR"]) as world:
         world.create_encryption_key("main")
         world.create_encrypted_directory("/secret", "main")
-        mount = INTERFACES["old-mount"](world, "/secret", ROOT)
-        monkeypatch.setitem(world_module.SETTINGS, "ASHLAR_NAMENODE__ENCRYPTION__REFUSE_OLDER_CLIENTS", is_refused_at_once)
+        mount = INTERFACES["mount-0.3"](world, "/secret", ROOT)
+        world.variables["ASHLAR_NAMENODE__ENCRYPTION__REFUSE_OLDER_CLIENTS"] = is_refused_at_once
         world.kill("nn1")
         world.start_servers()
         wait_until("the cluster is healthy", lambda: world.status().get("health") == "healthy")
         INTERFACES["cli"](world, "/secret", ROOT).write("file", bytes(SMALL))
         with pytest.raises(OSError, match="encrypt"):
-            INTERFACES["old-cli"](world, "/secret", ROOT).run("fs", "put", "--recursive", str(tmp_path), "/secret/tree")
+            INTERFACES["cli-0.3"](world, "/secret", ROOT).run("fs", "put", "--recursive", str(tmp_path), "/secret/tree")
         with pytest.raises(OSError, match="not supported"):
             mount.append("file", content)
         wait_until("no volume has the plaintext", lambda: not is_on_a_volume(world, marker))

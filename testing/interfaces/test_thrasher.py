@@ -249,6 +249,8 @@ def test_logins_end_and_must_be_refused(monkeypatch):
         owner python FinishWriter(slot=0, path='a', size=100, fill=3, is_dropped=False)
         owner s3 FinishWriter(slot=1, path='b', size=100, fill=4, is_dropped=False)
         owner old-cli Read(path='a')
+        owner old-mount Read(path='a')
+        owner cli-0.3 Read(path='a')
     """)
     with running_world(os.environ["ASHLAR"], has_sign_on=True) as world:
         assert replay(world, steps) is None

@@ -10,7 +10,9 @@ from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
-from .expected import Row, check_row, load_regressions, load_rows
+from harness.seeds import seed as shifted_seed
+
+from .expected import Row, load_rows
 from .features.registry import FEATURES
 from .interfaces import INTERFACES
 from .search import CONDITIONS, Coverage, Failure, Focus, explore, possible_pairs, replay, shrink
@@ -24,30 +26,22 @@ DIRECTORY = Path(__file__).parent.parent
 SEEDS_PER_WORLD = 50
 
 
-def parse_arguments() -> argparse.Namespace:
+def parse_arguments(options: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="run.sh", description="Runs random steps through all interfaces, and compares with a local file system.")
-    parser.add_argument("--seed", type=int, default=1, help="the first seed")
+    parser.add_argument("--seed", type=int, default=shifted_seed(1), help="the first seed; the default follows ASHLAR_TEST_SEED")
     parser.add_argument("--seeds", type=int, default=0, help="the number of seeds")
     parser.add_argument("--seconds", type=float, help="instead of --seeds: start seeds for this time")
     parser.add_argument("--all-pairs", action="store_true", help="fail if a pair of interface and feature never ran")
     parser.add_argument("--interfaces", nargs="+", choices=INTERFACES, default=(), help="use these in every seed")
     parser.add_argument("--features", nargs="+", choices=FEATURES, default=(), help="use these in every seed")
     parser.add_argument("--also", nargs="+", choices=FEATURES, default=(), metavar="FEATURE", help="use these features in addition to those of each seed")
-    parser.add_argument("--recorded", action="store_true", help="replay the witnesses of expected.toml, and regressions.toml")
     parser.add_argument("--replay", type=Path, nargs="+", metavar="FILE", help="replay the steps in each file, one on each line")
     parser.add_argument("--keys", action="store_true", help="give all clusters keys; by default, the seeds 50 to 99 of each hundred have them")
     parser.add_argument("--in-namenode", action="store_true", help="run the HDFS gateway in the namenode; by default, every other hundred seeds do")
     parser.add_argument("--sign-on", action="store_true", help="make all users sign in; by default, half of the clusters with keys do")
     parser.add_argument("--no-shrink", action="store_true", help="print failures as they were found")
     parser.add_argument("--verbose", action="store_true", help="print each step before it runs")
-    return parser.parse_args()
-
-
-def check_recorded(world: World, rows: list[Row]) -> Iterator[str]:
-    yield from filter(None, (check_row(world, row) for row in rows))
-    for claim, steps in load_regressions(DIRECTORY / "regressions.toml").items():
-        if failure := replay(world, steps):
-            yield f"the regression test {claim!r} fails:\n{failure}"
+    return parser.parse_args(options)
 
 
 class Search:
@@ -91,7 +85,7 @@ class Search:
         return bool(causes)
 
     def print_report(self) -> None:
-        print(f"{self.count} seeds. Steps of each interface while a feature was in use:")
+        print(f"{self.count} seeds from {self.arguments.seed}. Steps of each interface while a feature was in use:")
         print(" " * 14 + "".join(f"{interface:>12}" for interface in INTERFACES))
         for feature in CONDITIONS:
             print(f"{feature:14}" + "".join(f"{self.coverage[interface, feature]:12}" for interface in INTERFACES))
@@ -108,9 +102,6 @@ def find_problems(arguments: argparse.Namespace) -> Iterator[str]:
         with running_world(ashlar, arguments.keys, arguments.in_namenode, arguments.sign_on) as world:
             for path in arguments.replay:
                 yield from search.report(world, str(path), replay(world, parse_steps(path.read_text())))
-    if arguments.recorded:
-        with running_world(ashlar, arguments.keys, arguments.in_namenode, arguments.sign_on) as world:
-            yield from check_recorded(world, rows)
     for number, seeds in itertools.groupby(search.seeds(), lambda seed: seed // SEEDS_PER_WORLD):
         has_sign_on = arguments.sign_on or number % 8 in (5, 7)
         with running_world(ashlar, arguments.keys or number % 2 == 1, arguments.in_namenode or number % 4 >= 2, has_sign_on) as world:
@@ -124,8 +115,8 @@ def find_problems(arguments: argparse.Namespace) -> Iterator[str]:
         yield from (f"the metrics count no {name}" for name, count in search.feature_counts.items() if not count)
 
 
-def main() -> int:
-    arguments = parse_arguments()
+def main(options: list[str]) -> int:
+    arguments = parse_arguments(options)
     if arguments.verbose:
         logging.basicConfig(format="%(relativeCreated)8d ms  %(message)s")
         logging.getLogger(__package__).setLevel(logging.INFO)
@@ -137,4 +128,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(sys.argv[1:]))

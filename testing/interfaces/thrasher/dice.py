@@ -4,7 +4,7 @@ import random
 from collections.abc import Mapping, Sequence
 from typing import TypeVar
 
-from .interfaces import INTERFACES, VOLUME_INTERFACE
+from .interfaces import DEFAULT_INTERFACES, INTERFACES, VOLUME_INTERFACE
 from .steps import Operation, Step
 from .tree import SNAPSHOTS, content_at, is_directory, is_within, join, parent
 from .trial import Trial
@@ -29,7 +29,7 @@ class Dice(random.Random):
     def __init__(self, seed: int, trial: Trial) -> None:
         super().__init__(seed)
         self.trial = trial
-        self.interfaces = self.sample([name for name, interface in INTERFACES.items() if interface.reaches(trial.is_volume)], self.randint(2, 4))
+        self.interfaces = self.sample([name for name in DEFAULT_INTERFACES if INTERFACES[name].reaches(trial.is_volume)], self.randint(2, 4))
         if trial.is_volume and VOLUME_INTERFACE not in self.interfaces:
             self.interfaces[0] = VOLUME_INTERFACE
         self.users = self.sample(list(USERS), self.choice((1, 1, 2, 2, 4)))

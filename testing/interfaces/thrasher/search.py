@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from .checks import Violation
 from .dice import Dice
 from .features.registry import FEATURES
-from .interfaces import INTERFACES, VOLUME_INTERFACE
+from .interfaces import DEFAULT_INTERFACES, VOLUME_INTERFACE
 from .operations import FIRST_OPERATIONS, OPERATIONS
 from .steps import Step
 from .tree import files_within, overlap
@@ -56,7 +56,7 @@ class Failure:
 def possible_pairs() -> list[tuple[str, str]]:
     """Returns the pairs of interface and feature that a trial can have."""
     impossible = [(VOLUME_INTERFACE, name) for name, feature in FEATURES.items() if feature.needs_bucket]
-    return [pair for pair in itertools.product(INTERFACES, CONDITIONS) if pair not in impossible]
+    return [pair for pair in itertools.product(DEFAULT_INTERFACES, CONDITIONS) if pair not in impossible]
 
 
 def execute(world: World, source: Callable[[Trial], Iterable[Step]], is_volume: bool) -> Failure | None:

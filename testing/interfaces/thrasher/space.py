@@ -1,13 +1,13 @@
 """Compares the space on the disks with what the files need, and with what the cluster reports."""
 
-import time
 from contextlib import suppress
+
+from harness.wait import wait_until
 
 from .world import REPLICATION, World
 
 # The header and the checksums of a replica, and the rounding of its length to pages.
 OVERHEAD = 12 << 10
-DEADLINE_SECONDS = 60
 
 
 def measure(world: World) -> int:
@@ -34,7 +34,8 @@ def find_excess(world: World) -> str | None:
 def check_space(world: World) -> str | None:
     """Ends all grace periods. Returns a problem unless the disks then hold at most twice what the files need, as `status` reports."""
     world.run("admin", "reclaim", "--keep-trash", "--yes")
-    deadline = time.monotonic() + DEADLINE_SECONDS
-    while (problem := find_excess(world)) and time.monotonic() < deadline:
-        time.sleep(0.5)
-    return problem
+    try:
+        wait_until("the space is reclaimed", lambda: not find_excess(world), interval=0.5)
+    except TimeoutError:
+        return find_excess(world)
+    return None

@@ -2,7 +2,6 @@
 
 import gc
 import itertools
-import json
 import os
 import re
 import subprocess
@@ -17,9 +16,10 @@ from pathlib import Path
 
 import fsspec
 from harness import settings
-from harness.cluster import Cluster
+from harness.cluster import Cluster, unmount
 from harness.issuer import Issuer
 from harness.ports import reserve_ports
+from harness.releases import LAST_RELEASE, RELEASE_0_3, released_program
 from harness.wait import wait_until
 
 from .logins import Logins
@@ -56,11 +56,6 @@ class Credential(StrEnum):
     TOKEN_FILE = auto()
 
 
-def unmount(point: Path) -> None:
-    # A mount that has failed or was interrupted is gone already.
-    subprocess.run(["umount", "--force", "--lazy", point], check=False, stderr=subprocess.DEVNULL)
-
-
 def http_get(address: str, path: str) -> str:
     with closing(HTTPConnection(address, timeout=90)) as connection:
         connection.request("GET", path)
@@ -82,7 +77,7 @@ class World(Cluster):
     """A cluster whose gateways and mounts start when an interface first needs them."""
 
     def __init__(self, ashlar: str, directory: Path, memory: Path, has_keys: bool, hdfs_in_namenode: bool, has_sign_on: bool) -> None:
-        super().__init__(ashlar, memory / "cluster", nodes=1, keys=has_keys, datanodes=DATANODES)
+        super().__init__(ashlar, memory / "cluster", nodes=1, keys=has_keys, datanodes=DATANODES, variables=SETTINGS)
         self.has_keys = has_keys
         self.hdfs_in_namenode = hdfs_in_namenode
         self.logins = Logins(ashlar, directory, self.enter_context(Issuer())) if has_sign_on else None
@@ -106,10 +101,8 @@ class World(Cluster):
         """Returns the properties of the cluster, by the names of their options."""
         return [name for name, is_set in ((KEYS, self.has_keys), (IN_NAMENODE, self.hdfs_in_namenode), (SIGN_ON, self.logins)) if is_set]
 
-    def spawn(self, name: str, *arguments: str, program: str = "", user: User = ROOT) -> None:
-        environment = os.environ | SETTINGS | self.environment(user)
-        with self.log(name).open("a") as log:
-            self.processes[name] = subprocess.Popen([program or self.ashlar, *arguments], env=environment, stdout=log, stderr=subprocess.STDOUT)
+    def environment_of(self, name: str) -> dict[str, str]:
+        return super().environment_of(name) | self.environment(ROOT)
 
     def start(self) -> None:
         # The reference file system has the permissions of POSIX.
@@ -124,8 +117,7 @@ class World(Cluster):
             return
         address = f"127.0.0.1:{reserve_ports()}"
         section = tomllib.loads((self.root / "node-hdfs.toml").read_text())["hdfs"] | {"in_namenode": True, "listen": address}
-        with (self.root / "node-nn1.toml").open("a") as config:
-            config.write("\n[hdfs]\n" + "".join(f"{key} = {json.dumps(value)}\n" for key, value in section.items()))
+        self.configure({"hdfs": section})
         super().start()
         wait_until("the gateway of the namenode is ready", lambda: self.check() or is_serving(address))
         self._addresses["hdfs"] = address
@@ -220,20 +212,13 @@ class World(Cluster):
         if self.logins:
             return self.logins.temporary_credentials(user, self.gateway("s3", self.relay("s3")))
         if user not in self._keys:
-            key = json.loads(self.run("admin", "key", "create", f"--user={user.name}", "--json"))
-            self._keys[user] = key["access_key"], key["secret_key"]
+            self._keys[user] = self.access_key(user.name)
         return self._keys[user]
 
     def gateway(self, role: str, relay: Relay | None = None) -> str:
         """Returns the address of the gateway `s3` or `hdfs`."""
         if role not in self._addresses:
-            address = f"127.0.0.1:{reserve_ports()}"
-            config = self.root / f"node-{role}.toml"
-            text = config.read_text().replace(self._namenode, relay.address if relay else self._namenode)
-            config.write_text(re.sub(r"(?m)^listen = .*$", f'listen = "{address}"', text))
-            self.spawn(role, role, f"--config={config}")
-            wait_until(f"the gateway {role} is ready", lambda: self.check() or "is ready on" in self.log(role).read_text())
-            self._addresses[role] = address
+            self._addresses[role] = self.start_gateway(role, role, {"namenodes": [relay.address if relay else self._namenode]})
         return self._addresses[role]
 
     def clear_losses(self) -> None:
@@ -244,22 +229,19 @@ class World(Cluster):
                 os.fsync(descriptor)
             os.close(descriptor)
 
-    def mount_point(self, name: str, *arguments: str, program: str = "") -> Path:
+    def mount_point(self, name: str, *arguments: str, program: str = "", can_sign_in: bool = True) -> Path:
         """Returns the directory of the mount of this name. The first call starts it, with further arguments of `ashlar mount`."""
         point = self.root / f"mount-{name}"
         if point.name not in self.processes:
-            point.mkdir()
-            self.callback(unmount, point)
-            config = self._host_config(is_released=bool(program))
+            config = self._host_config(can_sign_in)
             # The kernel's caches follow other clients with a delay, which would make a step's result depend on the time.
             options = "allow_other,attr_timeout=0s"
-            self.spawn(point.name, "mount", "--foreground", f"--config={config}", "-o", options, *arguments, str(point), program=program)
-            wait_until(f"{point} is mounted", lambda: self.check() or point.is_mount())
+            self.mount_at(point, f"--config={config}", "-o", options, *arguments, program=program)
         return point
 
-    def _host_config(self, is_released: bool) -> Path:
+    def _host_config(self, can_sign_in: bool) -> Path:
         """Returns the configuration of a mount for all users."""
-        if self.logins and not is_released:
+        if self.logins and can_sign_in:
             path = self.root / "host-token.toml"
             path.write_text(self.logins.config_text(ROOT, has_token_file=True))
             return path
@@ -269,15 +251,15 @@ class World(Cluster):
         """Returns the directory of a mount that has the login of a user."""
         point = self.root / f"personal-{user.name}"
         if point.name not in self.processes:
-            point.mkdir()
-            self.callback(unmount, point)
-            self.spawn(point.name, "mount", "--foreground", f"--config={self.config(user)}", str(point), user=user)
-            wait_until(f"{point} is mounted", lambda: self.check() or point.is_mount())
+            self.mount_at(point, f"--config={self.config(user)}", environment=self.environment_of(point.name) | self.environment(user))
         return point
 
 
 @contextmanager
 def running_world(ashlar: str, has_keys: bool = False, hdfs_in_namenode: bool = False, has_sign_on: bool = False) -> Iterator[World]:
+    # A build would exceed the deadline of the step that first needs the program.
+    for release in (LAST_RELEASE, RELEASE_0_3):
+        released_program(release)
     # The groups of root would count for every user.
     os.setgroups([])
     os.umask(0o022)
@@ -290,7 +272,6 @@ def running_world(ashlar: str, has_keys: bool = False, hdfs_in_namenode: bool = 
         world = stack.enter_context(World(ashlar, directory, memory, has_keys or has_sign_on, hdfs_in_namenode, has_sign_on))
         world.directory.chmod(0o755)
         world.start()
-        world.run("fs", "mkdir", "-p", "/s3")
-        world.run("fs", "chmod", "1777", "/s3")
+        world.shared_directory("/s3")
         world.add_users()
         yield world

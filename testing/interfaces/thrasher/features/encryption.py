@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from ..checks import Check, Result, Violation, check_cause
 from ..dice import Dice
+from ..interfaces import LEGACY_INTERFACES
 from ..interfaces.base import Interface
 from ..steps import Operation, Step, has_wildcards
 from ..tree import Tree, content_at, files_within, is_directory, join, parent
@@ -15,7 +16,6 @@ from .readers import Readers
 from .writers import Writers
 
 KEYS = ("first", "second")
-RELEASED = ("old-cli", "old-mount")
 
 
 def key_of(trial: Trial, path: str) -> str | None:
@@ -30,8 +30,8 @@ class KeyChange(Command):
     key: str
 
     def applies(self, trial: Trial, client: Interface) -> bool:
-        # An open writer keeps its key, and a released reader could not continue.
-        is_in_use = trial.feature(Writers).files or any(file.step.interface in RELEASED for file in trial.feature(Readers).files.values())
+        # An open writer keeps its key, and a reader of version 0.3.0 could not continue.
+        is_in_use = trial.feature(Writers).files or any(file.step.interface in LEGACY_INTERFACES for file in trial.feature(Readers).files.values())
         return is_directory(trial.tree, self.path) and not has_wildcards(self.path) and not is_in_use
 
     def perform(self, trial: Trial, step: Step) -> Result:
@@ -155,20 +155,20 @@ class Encryption(Feature):
         if step.interface == "python" and self.may_cross_keys(operation):
             return False
         # Each call of this operation must succeed.
-        return not (self.changes and isinstance(operation, ContendLocks) and "old-mount" in (step.interface, operation.rival))
+        return not (self.changes and isinstance(operation, ContendLocks) and "mount-0.3" in (step.interface, operation.rival))
 
     def excuses(self, step: Step, error: OSError) -> bool:
         if not self.changes:
             return False
         operation = step.operation
         names_encryption = "encrypt" in str(error)
-        if step.interface in RELEASED and operation.method not in ("listing", "usage", "mkdir", "remove", "chmod", "grant", "symlink"):
+        if step.interface in LEGACY_INTERFACES and operation.method not in ("listing", "usage", "mkdir", "remove", "chmod", "grant", "symlink"):
             return names_encryption or error.errno in (errno.EOPNOTSUPP, errno.EXDEV)
         return self.may_cross_keys(operation) and (names_encryption or error.errno == errno.EXDEV)
 
     def excuses_writer(self, step: Step, error: OSError) -> bool:
-        """A released mount may open a file without a request, so that only its first write is refused."""
-        return step.interface == "old-mount" and self.excuses(step, error)
+        """A mount of version 0.3.0 may open a file without a request, so that only its first write is refused."""
+        return step.interface == "mount-0.3" and self.excuses(step, error)
 
     def finish(self) -> None:
         if self.only_key:

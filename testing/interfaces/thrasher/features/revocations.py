@@ -64,13 +64,15 @@ class Probes:
 
     def check_ends(self, client: str, end: float) -> None:
         """Writes until the client is refused. `end` is the monotonic time at which its credentials end."""
-        while True:
+
+        def is_refused() -> bool:
             delay = time.monotonic() - end
-            if not self.write(client, BLOCKED_SECONDS):
-                return
-            if delay > GRACE_SECONDS:
+            has_written = self.write(client, BLOCKED_SECONDS)
+            if has_written and delay > GRACE_SECONDS:
                 raise Violation(Check.REVOCATION, f"{client} has written {delay:.0f} seconds after the end of its credentials")
-            time.sleep(0.2)
+            return not has_written
+
+        wait_until(f"{client} is refused", is_refused, interval=0.2)
 
     def check_works(self, client: str) -> None:
         try:

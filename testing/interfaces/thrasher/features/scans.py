@@ -1,9 +1,10 @@
 """Scans through a mount with its default caches, which fetches files and directories ahead."""
 
-import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import islice
+
+from harness.wait import wait_until
 
 from ..checks import Check, Result, Violation, check_cause, check_one_version, check_verdict
 from ..dice import KIB, Dice
@@ -77,15 +78,19 @@ class Scan(Operation):
             result = scan()
             world.opened_ahead += max(0, world.operations()["Open"] - before - result.value)
             return result
-        deadline = time.monotonic() + STALE_SECONDS
-        while time.monotonic() < deadline:
+
+        def current_scan() -> Result | None:
             try:
                 return scan()
             except Violation as violation:
                 if violation.check == Check.TERMINATION:
                     raise
-            time.sleep(0.1)
-        return scan()
+                return None
+
+        try:
+            return wait_until("the scan shows all changes", current_scan, STALE_SECONDS)
+        except TimeoutError:
+            return scan()
 
 
 class Scans(Feature):

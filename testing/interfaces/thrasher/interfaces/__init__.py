@@ -7,7 +7,7 @@ from .hdfs import Hdfs
 from .mount import DeferringMount, Mount
 from .nbd import Nbd
 from .python import Python
-from .released import ReleasedCommandLine, ReleasedMount
+from .released import LegacyCommandLine, LegacyMount, ReleasedCommandLine, ReleasedMount
 from .s3 import S3
 from .webhdfs import WebHdfs
 
@@ -25,4 +25,9 @@ INTERFACES: dict[str, type[Interface]] = {
     VOLUME_INTERFACE: Csi,
     "old-cli": ReleasedCommandLine,
     "old-mount": ReleasedMount,
+    "cli-0.3": LegacyCommandLine,
+    "mount-0.3": LegacyMount,
 }
+# The clients that know neither encryption nor single sign-on. A search uses them only if `--interfaces` names them.
+LEGACY_INTERFACES = ("cli-0.3", "mount-0.3")
+DEFAULT_INTERFACES = [name for name in INTERFACES if name not in LEGACY_INTERFACES]
