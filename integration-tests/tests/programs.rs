@@ -1,6 +1,7 @@
 //! Outside programs against the mount, the gateways and the web page. Each test runs a script of `testing/`, so that one test
 //! runner schedules them with all other tests.
 
+use std::fs;
 use std::path::Path;
 use std::process::Command;
 
@@ -18,6 +19,37 @@ fn run(script: &str, environment: &[(&str, &str)]) -> Result<()> {
         .envs(environment.iter().copied())
         .status()?;
     ensure!(status.success(), "testing/{script} ended with {status}");
+    Ok(())
+}
+
+/// pytest finds the files of a suite, but a new suite needs a caller.
+#[test]
+fn every_s3_and_hdfs_suite_has_a_caller() -> Result<()> {
+    let checkout = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let callers = fs::read_to_string(checkout.join("scripts/test-long.sh"))? + include_str!("programs.rs");
+    let lines: Vec<&str> = callers.lines().collect();
+    for gateway in ["s3", "hdfs"] {
+        let script = format!("{gateway}/run.sh ");
+        let mut called = Vec::new();
+        for pair in lines.windows(2) {
+            match pair[1].split_once(&script) {
+                // The line above is the head of a loop over suites.
+                Some((_, arguments)) if arguments.contains("$suite") => called.extend(pair[0].split([' ', ';'])),
+                Some((_, arguments)) => called.extend(arguments.split([' ', '"']).next()),
+                None => {}
+            }
+        }
+        for entry in fs::read_dir(checkout.join("testing").join(gateway))? {
+            let path = entry?.path();
+            let name = path.file_stem().unwrap_or_default().to_string_lossy();
+            let is_suite =
+                if path.is_dir() { !name.starts_with(['.', '_']) && name != "java" } else { name.starts_with("test_") };
+            let suite = name.trim_start_matches("test_");
+            ensure!(!is_suite || called.contains(&suite), "neither programs.rs nor test-long.sh runs {script}{suite}");
+            let is_hidden = name.starts_with("test_") && path.with_file_name(suite).is_dir();
+            ensure!(!is_hidden, "{script}{suite} runs the directory, and not {name}.py");
+        }
+    }
     Ok(())
 }
 
@@ -48,42 +80,42 @@ fn mount_serves_common_programs_with_deferred_changes() -> Result<()> {
 
 #[test]
 fn s3_serves_boto3_and_the_aws_cli() -> Result<()> {
-    run("s3/s3-clients.sh", &[])
+    run("s3/run.sh clients", &[])
 }
 
 #[test]
 fn s3_encrypts_objects() -> Result<()> {
-    run("s3/s3-encryption.sh", &[])
+    run("s3/run.sh encryption", &[])
 }
 
 #[test]
 fn encryption_with_customer_keys_excludes_released_programs() -> Result<()> {
-    run("s3/s3-encryption.sh released", &[])
+    run("s3/run.sh released", &[])
 }
 
 #[test]
 fn s3_serves_common_clients() -> Result<()> {
-    run("s3/s3-matrix.sh", &[])
+    run("s3/run.sh matrix", &[])
 }
 
 #[test]
 fn s3_serves_only_listed_networks_without_tls() -> Result<()> {
-    run("s3/s3-networks.sh", &[])
+    run("s3/run.sh networks", &[])
 }
 
 #[test]
 fn hdfs_passes_the_contract_tests_of_hadoop() -> Result<()> {
-    run("hdfs/run.sh contract ContractTests", &[])
+    run("hdfs/run.sh contract -k ContractTests", &[])
 }
 
 #[test]
 fn hdfs_behaves_like_hdfs() -> Result<()> {
-    run("hdfs/run.sh contract BehaviorTests", &[])
+    run("hdfs/run.sh contract -k BehaviorTests", &[])
 }
 
 #[test]
 fn hdfs_covers_the_methods_and_commands_of_hadoop() -> Result<()> {
-    run("hdfs/run.sh contract ProtocolTests", &[])
+    run("hdfs/run.sh protocol", &[])
 }
 
 #[test]
@@ -143,14 +175,13 @@ fn python_package_serves_data_tools() -> Result<()> {
 
 #[test]
 fn interfaces_agree_with_a_local_file_system() -> Result<()> {
-    // The recorded sequences run without keys, and these seeds with them. Two of the seeds use a CSI volume.
-    run("interfaces/run.sh --recorded --seed 56 --seeds 10", &[])
+    run("interfaces/run.sh recorded", &[])?;
+    run("interfaces/run.sh seeded -k local_file_system", &[])
 }
 
 #[test]
 fn interfaces_follow_logins_and_revocations() -> Result<()> {
-    let focus = "--interfaces mount cli python s3 nbd --features revocations writers readers";
-    run(&format!("interfaces/run.sh --sign-on --seed 1 --seeds 3 {focus}"), &[])
+    run("interfaces/run.sh seeded -k revocations", &[])
 }
 
 #[test]
