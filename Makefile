@@ -10,7 +10,7 @@ debug_binary := $(CARGO_TARGET_DIR)/debug/ashlar
 optimized_binary := $(CARGO_TARGET_DIR)/release/ashlar
 tiers := test-cli test-cluster test-encryption test-exports test-hdfs test-install test-interfaces test-library test-mount test-nbd test-python test-s3 test-sign-on test-upgrade test-web
 
-.PHONY: help setup run debug build client release deb dist wheel demo bench bench-docs picture docs quick test check $(tiers) test-cookbook test-long thrash fuzz
+.PHONY: help setup run debug build client release deb dist wheel demo bench bench-docs picture docs quick test check test-all test-suites $(tiers) test-cookbook test-long thrash fuzz
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
 
@@ -86,10 +86,16 @@ docs: setup ## build the API documentation
 quick: setup ## format, lint and unit tests
 	@scripts/test.sh quick
 
-test: setup ## everything that decides whether a change lands; CI runs this
-	@scripts/test.sh all
+test: setup ## the same, then clusters of real processes and the data of all releases
+	@scripts/test.sh gate
 
 check: test
+
+test-all: setup ## the same with new seeds, and all slow suites: Hadoop, Kubernetes, a browser and more
+	@scripts/test.sh all
+
+test-suites: setup ## the slow suites in SUITES
+	@scripts/test.sh suites $(SUITES)
 
 test-cli: ## the command line and the manual
 test-cluster: ## clusters of real processes under faults
@@ -115,7 +121,7 @@ test-cookbook: setup ## the recipes of docs/cookbook.md, or those in RECIPES
 test-long: setup ## hours of thrashing, fuzzing and heavy programs
 	@scripts/test-long.sh
 
-thrash: setup ## files under faults for two minutes, or ASHLAR_THRASHER_SECONDS
+thrash: setup ## files under faults for about two minutes, or ASHLAR_THRASHER_SECONDS
 	@$(cargo) test $(flags) --workspace --test thrasher -- --nocapture
 
 fuzz: setup ## search for inputs that break a parser, for an hour or FUZZ_SECONDS

@@ -6,8 +6,8 @@ ashlar_cache=$HOME/.cache/ashlar
 # One target directory for all checkouts of this user.
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$ashlar_cache/target}
 
-# Property tests try the same cases in every run. `make test-long` sets another seed.
-export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1}
+# Searches and property tests try the same cases in every run. `make test-all` and `make test-long` set other seeds.
+export PROPTEST_RNG_SEED=${ASHLAR_TEST_SEED:-${PROPTEST_RNG_SEED:-1}}
 
 command -v cargo >/dev/null || PATH=${CARGO_HOME:-$HOME/.cargo}/bin:$PATH
 [[ :$PATH: = *":$ashlar_cache/tools/bin:"* ]] || PATH=$ashlar_cache/tools/bin:$PATH

@@ -21,11 +21,10 @@ search_operations() {
     done
 }
 
-# `make test` runs only the program of the newest release beside this version.
+# CI runs only the program of the newest release beside this version.
 test_release() {
     scripts/released.sh "$1" &&
-        ASHLAR_TEST_RELEASE=$1 cargo nextest run --workspace --locked --ignore-rust-version --test upgrade --test mount --test cluster \
-            -E 'binary(=upgrade) | test(/^(delegations|journal)::/) | test(/^reasons::released_/)'
+        ASHLAR_TEST_RELEASE=$1 cargo nextest run --workspace --locked --ignore-rust-version --tests -E 'test(/_beside_release$/)'
 }
 
 step "tools" scripts/tools.sh nextest cluster mount exports hdfs_programs hdfs_warehouse packaging thrasher keycloak
@@ -39,7 +38,8 @@ for release in integration-tests/released/*/; do
 done
 
 # Another range of seeds in each run. A failure prints its seed.
-first_seed=$((RANDOM * 100000))
+first_seed=$((RANDOM * 65536))
+export ASHLAR_TEST_SEED=$first_seed
 step "property tests" env "PROPTEST_RNG_SEED=$first_seed" cargo test "${workspace[@]}" --lib --no-fail-fast
 step "thrasher" search "ASHLAR_THRASHER_SECONDS=$seconds" thrasher ""
 step "operator thrasher" search_operations
@@ -53,7 +53,7 @@ step "interface thrasher, encrypted and coded" scripts/isolate.sh testing/interf
     --also encryption coding
 step "simulation" cargo run "${sim[@]}" -- --seeds "$first_seed..$((first_seed + 3 * seconds))"
 step "linearizability" search "ASHLAR_LINEARIZABLE_SECONDS=$((seconds / 6))" cluster history_is_linearizable_under_leader_faults
-step "deferred changes" search "ASHLAR_DEFERRED_HISTORIES=$seconds" cluster deferred_changes_have_the_results
+step "deferred changes" search "ASHLAR_DEFERRED_HISTORIES=$seconds" cluster deferred_changes_match_committed_changes
 step "large limits" cargo test "${workspace[@]}" --test limits -- --ignored
 step "mount against a local disk" search "ASHLAR_DIFFERENTIAL_SECONDS=$((seconds / 6))" mount differential::
 step "reopened listings" search ASHLAR_LISTED_NAMES=100000 mount reopened_listing_is_linear
@@ -65,7 +65,7 @@ done
 for suite in reference comparison migration corrupt_files old_clients mapreduce spark hbase flink hive; do
     step "hdfs, $suite" scripts/isolate.sh testing/hdfs/run.sh $suite
 done
-for suite in mount/fsx.sh mount/mount-programs.sh s3/s3-clients.sh s3/s3-matrix.sh "hdfs/run.sh contract"; do
+for suite in mount/fsx.sh mount/mount-programs.sh "s3/run.sh clients" "s3/run.sh matrix" "hdfs/run.sh contract"; do
     read -ra command <<<"testing/$suite"
     step "coded data, $suite" env ASHLAR_TEST_CODED=1 scripts/isolate.sh "${command[@]}"
     step "encrypted and coded data, $suite" env ASHLAR_TEST_CODED=1 ASHLAR_TEST_ENCRYPTED=1 scripts/isolate.sh "${command[@]}"

@@ -102,7 +102,7 @@ install_node() { command -v npm >/dev/null || optional scripts/packages.sh npm; 
 install_lint() {
     scripts/packages.sh python3-venv shellcheck
     install_node
-    optional once from_pypi lint ruff==0.17.8 mypy==2.5.0
+    once from_pypi lint pytest==9.2.0 ruff==0.17.8 mypy==2.5.0
     optional once from_npm typescript typescript@5.9.3
 }
 
@@ -123,29 +123,29 @@ install_nextest() {
 
 # Disks that fail, networks, the commands of the manual and the data of releases.
 install_cluster() {
-    scripts/packages.sh acl e2fsprogs libnss-extrausers mount nftables openssl procps python3-venv strace zstd
-    optional once from_pypi s3-clients boto3==1.44.5 awscli==1.46.3 trustme==1.2.1
+    scripts/packages.sh acl e2fsprogs libnss-extrausers mount nftables openssl procps python3-venv rsync strace zstd
+    optional once from_pypi s3-clients pytest==9.2.0 boto3==1.44.5 awscli==1.46.3 trustme==1.2.1
 }
 
 install_mount() {
     # These tests need root.
     [ "$(id -u)" -eq 0 ] || return 0
-    optional scripts/packages.sh postgresql rsync vim
-    # It runs for a fixed time, so its speed decides how much it tests.
+    optional scripts/packages.sh postgresql python3-pytest rsync vim
+    # Unoptimized, it would take much of the time of its run.
     once from_crates fsx 0.3.2 2
     once from_crates pjdfstest 0.2.2
 }
 
 install_s3() {
     install_node
-    optional once from_pypi s3-matrix boto3==1.44.5 minio==7.2.20 s3cmd==2.4.0 pyarrow==26.0.1 polars==2.1.0 obstore==0.12.1 \
+    optional once from_pypi s3-matrix pytest==9.2.0 boto3==1.44.5 minio==7.2.20 s3cmd==2.4.0 pyarrow==26.0.1 polars==2.1.0 obstore==0.12.1 \
         deltalake==1.6.6 duckdb==1.5.5 duckdb-extension-httpfs==1.5.5 trustme==1.2.1
     optional once from_npm s3-node @aws-sdk/client-s3@3.1169.0 @aws-sdk/lib-storage@3.1169.0
     # s3fs is linked to the older libfuse.
     optional once from_debian s3-debian rclone restic s3fs libfuse2
 }
 
-install_web() { optional scripts/packages.sh chromium chromium-driver fonts-dejavu-core; }
+install_web() { optional scripts/packages.sh chromium chromium-driver fonts-dejavu-core python3-pytest; }
 
 # Without `file`, nbdinfo prints uninitialized memory as the content of an export.
 install_nbd() { optional scripts/packages.sh file libnbd-bin python3-libnbd python3-pytest qemu-utils; }
@@ -220,18 +220,34 @@ csi_sidecars() {
             ./cmd/csi-provisioner "$snapshotter"/v8/cmd/{csi-snapshotter,snapshot-controller}
 }
 
+install_packaging_tests() { scripts/packages.sh openssl python3-grpcio python3-protobuf python3-pytest python3-yaml; }
+
 # A clean Debian with systemd, a container runtime, and the control plane of Kubernetes.
-install_packaging() {
-    # These tests need root.
-    [ "$(id -u)" -eq 0 ] || return 0
-    scripts/packages.sh buildah debootstrap dpkg-dev openssl python3-grpcio python3-protobuf python3-pytest python3-yaml runc systemd-container
+install_kubernetes() {
+    install_packaging_tests
+    scripts/packages.sh buildah debootstrap dpkg-dev runc systemd-container
     optional once debian_root debian systemd sudo curl fuse3 jq libgssapi-krb5-2 openssl
     optional once conda_environment kubernetes kubernetes-{server,client}=1.34.3 kubernetes-helm=4.2.0 etcd=3.4.16 docker-compose=5.5.1
+}
+
+install_csi() {
+    install_packaging_tests
     optional once go_program csi-sanity github.com/kubernetes-csi/csi-test/v5/cmd/csi-sanity@v5.6.0
-    # A node with a real kubelet. The packages are only unpacked, because their installation would start a service.
+}
+
+# A node with a real kubelet. The packages are only unpacked, because their installation would start a service.
+install_kubelet() {
+    install_kubernetes
     optional once conda_environment coredns coredns=1.8.4
     optional once from_debian containerd containerd containernetworking-plugins busybox-static
     optional once csi_sidecars csi-sidecars v5.2.0 v8.2.0
+}
+
+install_packaging() {
+    # These tests need root.
+    [ "$(id -u)" -eq 0 ] || return 0
+    install_csi
+    install_kubelet
 }
 
 # The NFS and SMB servers get a Debian system of their own: their packages start services and add accounts.
@@ -262,7 +278,7 @@ install_hdfs() {
     scripts/packages.sh openjdk-17-jdk-headless maven python3-venv curl
     once from_maven hadoop $hadoop-{common,hdfs,hdfs-client,distcp,mapreduce-client-jobclient}:3.4.2 $hadoop-common:3.4.2:tests \
         junit:junit:4.13.2 org.assertj:assertj-core:3.12.2
-    once from_pypi hdfs-python hdfs-native==0.13.3 hdfs==2.7.3 fsspec==2025.10.0
+    once from_pypi hdfs-python pytest==9.2.0 hdfs-native==0.13.3 hdfs==2.7.3 fsspec==2025.10.0
     once from_debian hdfs-debian hdfs-cli krb5-kdc krb5-admin-server krb5-user libkdb5-10 libkadm5srv-mit12 libkadm5clnt-mit12 libgssrpc4 \
         libverto1 libverto-libev1 libev4
 }
