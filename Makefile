@@ -6,6 +6,8 @@ export CARGO_TARGET_DIR ?= $(HOME)/.cache/ashlar/target
 cargo := . scripts/env.sh && cargo
 # One dependency, s3s, declares a newer Rust than ours and compiles with it.
 flags := --locked --ignore-rust-version
+# Targets that need the fastest program set this to nothing.
+quick_profile := --config .cargo/quick-release.toml
 debug_binary := $(CARGO_TARGET_DIR)/debug/ashlar
 optimized_binary := $(CARGO_TARGET_DIR)/release/ashlar
 tiers := test-cli test-cluster test-encryption test-exports test-hdfs test-install test-interfaces test-library test-mount test-nbd test-python test-s3 test-sign-on test-upgrade test-web
@@ -30,8 +32,8 @@ run: debug ## build, and start a cluster with S3 in /tmp/ashlar
 debug: setup ## build an unoptimized binary
 	@$(cargo) build $(flags) --workspace --bin ashlar --examples
 
-build: setup ## build an optimized binary, with the prebuilt RocksDB if there is one
-	@$(cargo) build $(flags) --release -p cli
+build: setup ## build an optimized binary quickly, with the prebuilt RocksDB if there is one
+	@$(cargo) build $(flags) --release -p cli $(quick_profile)
 	@packaging/strip.sh "$(optimized_binary)"
 	@echo "built $(optimized_binary)"
 
@@ -43,8 +45,8 @@ client: ## build an optimized binary with the client commands only; it needs no 
 	@echo "built $(optimized_binary)"
 
 release: export ROCKSDB_COMPILE := 1
-release: ## build an optimized binary for distribution, with the bundled RocksDB
-	@$(MAKE) --no-print-directory build
+release: ## build a binary for distribution, with link-time optimization and the bundled RocksDB
+	@$(MAKE) --no-print-directory build quick_profile=
 
 deb: release ## build a Debian package in dist/, and one with its debug information
 	@packaging/deb.sh "$(optimized_binary)" dist
@@ -71,7 +73,8 @@ bench: build ## measure this machine and the store on it
 	"$(optimized_binary)" bench read
 	"$(optimized_binary)" bench meta
 
-bench-docs: build wheel ## run the benchmarks (or SUITES) as root, and write their tables into docs/benchmarks/ and the README
+bench-docs: wheel ## run the benchmarks (or SUITES) as root, and write their tables into docs/benchmarks/ and the README
+	@$(MAKE) --no-print-directory build quick_profile=
 	@scripts/tools.sh bench exports hdfs interfaces
 	@ASHLAR="$(optimized_binary)" scripts/isolate.sh testing/bench/publish.py $(SUITES)
 
