@@ -11,6 +11,7 @@ from inspect import Parameter
 from pathlib import Path
 
 import ashlar
+import ashlar.iceberg
 import pytest
 from fsspec.asyn import AsyncFileSystem
 from fsspec.callbacks import DEFAULT_CALLBACK
@@ -54,7 +55,7 @@ def changes(line, objects):
         if found[2] and not isinstance(objects[found[1]], eval(found[2], dict(SCOPE))):
             yield "the base class is gone"
         return
-    owner, name, rest = re.fullmatch(r"(\w+)\.(\w+)(.*)", line).groups()
+    owner, name, rest = re.fullmatch(r"([\w.]+)\.(\w+)(.*)", line).groups()
     if not hasattr(objects[owner], name):
         yield "it is gone"
     elif rest in (" attribute", " property"):
@@ -77,12 +78,14 @@ def changes(line, objects):
 @pytest.mark.parametrize("listing", LISTINGS, ids=lambda path: path.parent.name)
 def test_released_names_and_signatures_are_kept(listing, fs, root):
     fs.pipe_file(f"{root}/file", b"content")
+    fs.enable_feed(root)
+    events = fs.watch(root, timeout=0)
 
     async def compare():
         async with await fs.open_async(f"{root}/file") as async_reader, await fs.open_async(f"{root}/async", "wb") as async_writer:
             with fs.open(f"{root}/file") as reader, fs.open(f"{root}/new", "wb") as writer:
                 files = {"FileReader": reader, "FileWriter": writer, "AsyncFileReader": async_reader, "AsyncFileWriter": async_writer}
-                objects = {"ashlar": ashlar, "AshlarFileSystem": fs, **files}
+                objects = {"ashlar": ashlar, "ashlar.iceberg": ashlar.iceberg, "AshlarFileSystem": fs, "EventIterator": events, **files}
                 return [f"{line}: {change}" for line in listing.read_text().splitlines() for change in changes(line, objects)]
 
     broken = asyncio.run(compare())
