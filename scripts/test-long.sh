@@ -60,7 +60,7 @@ step "reopened listings" search ASHLAR_LISTED_NAMES=100000 mount reopened_listin
 for mode in close fsync; do
     step "fsx, durability=$mode" env ASHLAR_MOUNT_DURABILITY=$mode "ASHLAR_FSX_SECONDS=$((seconds / 6))" testing/mount/fsx.sh
     step "programs, durability=$mode" env ASHLAR_MOUNT_DURABILITY=$mode ASHLAR_LONG=1 testing/mount/mount-programs.sh
-    step "PostgreSQL, durability=$mode" env ASHLAR_MOUNT_DURABILITY=$mode scripts/isolate.sh testing/mount/postgres-faults.py --seconds $((seconds / 6))
+    step "PostgreSQL, durability=$mode" env ASHLAR_MOUNT_DURABILITY=$mode scripts/isolate.sh testing/mount/postgres-faults.sh --seconds $((seconds / 6))
 done
 for suite in reference comparison migration corrupt_files old_clients mapreduce spark hbase flink hive; do
     step "hdfs, $suite" scripts/isolate.sh testing/hdfs/run.sh $suite
@@ -76,6 +76,7 @@ for suite in fsx mount-programs; do
     step "encrypted data, $suite, durability=fsync" env ASHLAR_TEST_ENCRYPTED=1 ASHLAR_MOUNT_DURABILITY=fsync scripts/isolate.sh testing/mount/$suite.sh
 done
 for suite in kubelet_long kubelet_upgrade kubelet_sign_on; do step "Kubernetes, $suite" scripts/isolate.sh testing/install/run.sh $suite -s; done
+step "Kubernetes, upgrade from 0.3.0" env ASHLAR_TEST_RELEASE=daa8924 scripts/isolate.sh testing/install/run.sh kubelet_upgrade -s
 for suite in keycloak engines sts_rates rates directory_scale; do step "sign-on, $suite" scripts/isolate.sh testing/sign-on/run.sh $suite -s; done
 step "NFS and SMB, large listings" env ASHLAR_EXPORTS_NAMES=20000 scripts/isolate.sh testing/exports/run.sh -k listing
 step "cookbook" testing/cookbook/run.sh
