@@ -78,9 +78,7 @@ async fn tools_read_a_snapshot_and_cannot_change_it() -> Result<()> {
             "mkdir {tree}.tar && tar -C .snapshot/one -cf {tree}.archive . && tar -C {tree}.tar -xf {tree}.archive"
         ))?;
         run(&format!("diff -r {tree} {tree}.tar >&2 && test {tree}.tar/hard -ef {tree}.tar/a/b/small"))?;
-        if run("command -v rsync").is_ok() {
-            run(&format!("rsync -aH .snapshot/one/ {tree}.rsync && diff -r {tree} {tree}.rsync >&2"))?;
-        }
+        run(&format!("rsync -aH .snapshot/one/ {tree}.rsync && diff -r {tree} {tree}.rsync >&2"))?;
         run(&format!("cp .snapshot/one/a/large again && cmp again {tree}/a/large"))?;
 
         let one = data.join(".snapshot/one");
