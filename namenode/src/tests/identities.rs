@@ -199,8 +199,9 @@ async fn only_gateways_may_request_hdfs_conventions() {
     let mut operator = fixture.handshake(&fixture.operator.key_pair, 0).await;
     operator.open_session().await;
     let place = || Some(v1::Where { base: 0, path: b"/".to_vec() });
-    let chmod = v1::SetAttr { place: place(), mode: Some(0o777), ..Default::default() };
-    assert_eq!(code(&operator.update(1, Kind::SetAttr(chmod)).await), None);
+    // The root directory belongs to the user who runs the test, whose uid may be 1001.
+    let share = v1::SetAttr { place: place(), mode: Some(0o777), uid: Some(0), ..Default::default() };
+    assert_eq!(code(&operator.update(1, Kind::SetAttr(share)).await), None);
     let user = || v1::Principal { uid: 1001, gid: 1001, groups: Vec::new(), path_checked: false, verbatim: false };
     let public_key = key_pair.public().as_bytes().to_vec();
     let key = v1::AccessKey { id: "ANNSKEY".to_owned(), principal: Some(user()), public_key, ..Default::default() };
