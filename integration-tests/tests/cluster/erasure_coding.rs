@@ -11,7 +11,7 @@ pub(crate) const BLOCK: usize = 1 << 20;
 
 /// Returns the options of a cluster that codes and rebuilds within seconds.
 pub(crate) fn options(datanodes: usize) -> ClusterOptions {
-    ClusterOptions { namenodes: 1, datanodes, ..ClusterOptions::default() }
+    ClusterOptions { namenodes: 1, datanodes, superuser: true, ..ClusterOptions::default() }
         .fast_repair()
         .with("ASHLAR_NAMENODE__CODING_INTERVAL", "300ms")
         .with("ASHLAR_NAMENODE__REBUILD_DELAY", "0s")

@@ -33,6 +33,8 @@ async fn users_are_isolated_with_clear_errors() -> Result<()> {
     let root = 0;
     let alice = 1000;
     let bob = 1001;
+    // The root directory belongs to the user who runs the test, who may have the uid of bob.
+    run_ok(&cluster, root, &["fs", "chown", "0", "/"])?;
     run_ok(&cluster, root, &["fs", "chmod", "1777", "/"])?;
     let file = cluster.root().join("local");
     std::fs::write(&file, b"contents")?;

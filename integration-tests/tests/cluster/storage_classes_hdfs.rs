@@ -38,6 +38,7 @@ async fn storage_policies_are_classes_and_reach_inheriting_files() -> Result<()>
     ["/d/f", "/d/below/f", "/d/own/f", "/d/named --class STANDARD_IA", "/moved"]
         .iter()
         .try_for_each(|to| put(&cluster, to))?;
+    run(&cluster, &format!("fs chown -R {} /", rustix::process::geteuid().as_raw()))?;
     let (status, refusal) = web.call("/d", "SETSTORAGEPOLICY&storagepolicy=COLD").await?;
     ensure!(status == 400 && refusal.to_string().contains("name COLD; use one of HOT, STANDARD_IA"), "{refusal}");
 

@@ -21,7 +21,7 @@ async fn apply_remedy(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn operators() -> Result<()> {
-    let options = ClusterOptions { namenodes: 1, ..ClusterOptions::default() }.fast_repair();
+    let options = ClusterOptions { namenodes: 1, superuser: true, ..ClusterOptions::default() }.fast_repair();
     let mut cluster = TestCluster::start(options.set("s3", format!("s3.listen={}:9000", host_address(120)))).await?;
     cluster.shell("seq 100000 | ashlar fs put - /file")?;
     too_few_datanodes(&cluster).await.context("too few datanodes")?;
