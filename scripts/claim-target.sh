@@ -12,7 +12,7 @@ previous=$(cat "$mark" 2>/dev/null) || true
 
 while IFS= read -r -d '' file; do
     # Cargo does not notice that the path of the checkout, which a crate may embed, has changed.
-    if [ -n "$previous" ] && cmp --silent "$file" "$previous/$file" && ! grep --quiet CARGO_MANIFEST_DIR "$file"; then
+    if [[ -n $previous && -f $file ]] && cmp --silent "$file" "$previous/$file" && ! grep --quiet CARGO_MANIFEST_DIR "$file"; then
         touch --reference "$previous/$file" "$file"
     else
         touch --no-create "$file"
