@@ -11,9 +11,9 @@ use crate::storage_classes::{classes, options, put, run};
 struct WebHdfs(SocketAddr);
 
 impl WebHdfs {
-    /// Sends an operation as the user who runs the test, and returns the status and the document.
+    /// Sends an operation as the superuser, and returns the status and the document.
     async fn call(&self, path: &str, operation: &str) -> Result<(u16, Value)> {
-        let target = format!("/webhdfs/v1{path}?op={operation}");
+        let target = format!("/webhdfs/v1{path}?op={operation}&user.name=root");
         let response = match operation {
             "UNSETSTORAGEPOLICY" => http::post(self.0, &target, &[], b"").await?,
             _ if operation.starts_with('S') => http::put(self.0, &target, &[], b"").await?,
@@ -38,7 +38,6 @@ async fn storage_policies_are_classes_and_reach_inheriting_files() -> Result<()>
     ["/d/f", "/d/below/f", "/d/own/f", "/d/named --class STANDARD_IA", "/moved"]
         .iter()
         .try_for_each(|to| put(&cluster, to))?;
-    run(&cluster, &format!("fs chown -R {} /", rustix::process::geteuid().as_raw()))?;
     let (status, refusal) = web.call("/d", "SETSTORAGEPOLICY&storagepolicy=COLD").await?;
     ensure!(status == 400 && refusal.to_string().contains("name COLD; use one of HOT, STANDARD_IA"), "{refusal}");
 
