@@ -506,7 +506,7 @@ def test_upgrade_from_a_release_keeps_all_resources(tmp_path, commit):
         items = json.loads(kubectl("get", kinds, namespace, "--output=json"))["items"]
         return {(item["kind"], item["metadata"]["name"], item["metadata"]["uid"]) for item in items}
 
-    run("helm", "install", name, tmp_path / "ashlar", namespace, "--create-namespace", names, *EVERYTHING)
+    run("helm", "install", "--no-hooks", name, tmp_path / "ashlar", namespace, "--create-namespace", names, *EVERYTHING)
     before, mount = resources(), mount_template(namespace)
     run("helm", "upgrade", "--no-hooks", name, CHART, namespace, "--reuse-values")
     assert mount_template(namespace) == mount
