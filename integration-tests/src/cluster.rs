@@ -543,6 +543,14 @@ impl TestCluster {
         Ok(replicas)
     }
 
+    /// Returns the name of the datanode with the most replicas. Placement is random, so a particular datanode may have none.
+    pub fn fullest_datanode(&self) -> Result<String> {
+        let datanodes = self.names().into_iter().filter(|name| name.starts_with("dn"));
+        let counts = datanodes.map(|name| Ok((self.replicas(&name)?.len(), name))).collect::<Result<Vec<_>>>()?;
+        let fullest = counts.into_iter().filter(|(count, _)| *count > 0).max();
+        fullest.map(|(_, name)| name).context("no datanode has a replica")
+    }
+
     /// Stops all processes gracefully, and fails on any ERROR in a log that does not contain one of `expected_errors`
     /// (invariant 4).
     pub async fn finish(mut self, expected_errors: &[&str]) -> Result<()> {

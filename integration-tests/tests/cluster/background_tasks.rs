@@ -22,9 +22,7 @@ async fn paused_repair_survives_leader_restart() -> Result<()> {
     cluster.ashlar(&["fs", "put", "--replication", "3", file.to_str().context("path is not UTF-8")?, "/file"])?;
     cluster.ashlar(&["admin", "job", "pause", "repair"])?;
 
-    let has_replica = |name: &&str| cluster.replicas(name).is_ok_and(|replicas| !replicas.is_empty());
-    let victim = ["dn1", "dn2", "dn3", "dn4"].into_iter().find(has_replica).context("no datanode has the block")?;
-    cluster.kill(victim)?;
+    cluster.kill(&cluster.fullest_datanode()?)?;
     // The scan that finds the block under-replicated would also order the copy.
     let check_no_copy_ordered = async |cluster: &TestCluster| {
         until("the block is under-replicated", async || cluster.is_under_replicated()).await?;

@@ -74,7 +74,12 @@ async fn blocks_of_dead_datanode_are_repaired() -> Result<()> {
         client.put(path, Pattern(index as u64).bytes(0, 4 * CHUNK_SIZE), options()).await?;
     }
     cluster.kill("dn1")?;
-    until("the loss of dn1 is detected", async || cluster.is_under_replicated()).await?;
+    // The blocks count as under-replicated only for a moment, which a poll can miss.
+    for name in ["dn2", "dn3", "dn4"] {
+        until("each remaining datanode has all blocks", async || Ok(cluster.replicas(name)?.len() == 4 * paths.len()))
+            .await?;
+    }
+    until("the copies are recorded", async || Ok(cluster.passes_fsck())).await?;
     until("all blocks are fully replicated", async || cluster.is_redundant()).await?;
 
     // Each of the other three datanodes now has every block, so one of them suffices.

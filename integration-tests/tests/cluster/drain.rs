@@ -161,12 +161,13 @@ async fn maintenance_suppresses_repair_until_it_ends() -> Result<()> {
         client.put(&path(&format!("/{file}")), pattern(9, file).bytes(0, LENGTH), CreateOptions::default()).await?;
     }
     until_replicated(&cluster).await?;
-    cluster.ashlar(&["admin", "maintenance", "--for", "1h", "--yes", "dn1"])?;
-    cluster.kill("dn1")?;
+    let holder = &cluster.fullest_datanode()?;
+    cluster.ashlar(&["admin", "maintenance", "--for", "1h", "--yes", holder])?;
+    cluster.kill(holder)?;
     until("the datanode is dead", async || Ok(status(&cluster)?["datanodes"]["dead"] == 1)).await?;
     // Wait beyond `repair_after`, as measured by the leader.
     let heartbeat_age_ms =
-        |cluster: &TestCluster| Ok::<_, anyhow::Error>(datanode(cluster, "dn1")?["last_heartbeat_ms"].as_u64());
+        |cluster: &TestCluster| Ok::<_, anyhow::Error>(datanode(cluster, holder)?["last_heartbeat_ms"].as_u64());
     until("repair_after has elapsed", async || Ok(heartbeat_age_ms(&cluster)?.is_some_and(|age| age > 6000))).await?;
     let cluster_status = status(&cluster)?;
     ensure!(
@@ -175,14 +176,15 @@ async fn maintenance_suppresses_repair_until_it_ends() -> Result<()> {
     );
     ensure!(cluster_status["redundancy"]["pending_copies"] == 0, "{cluster_status}");
     let other_replicas = |cluster: &TestCluster| -> Result<u64> {
-        ["dn2", "dn3", "dn4"]
-            .iter()
+        ["dn1", "dn2", "dn3", "dn4"]
+            .into_iter()
+            .filter(|host| host != holder)
             .map(|host| datanode(cluster, host)?["replicas"].as_u64().context("expected a number"))
             .sum()
     };
     let initial_replicas = other_replicas(&cluster)?;
-    cluster.ashlar(&["admin", "recommission", "dn1"])?;
-    until("the blocks of dn1 are repaired", async || Ok(other_replicas(&cluster)? > initial_replicas)).await?;
+    cluster.ashlar(&["admin", "recommission", holder])?;
+    until("its blocks are repaired", async || Ok(other_replicas(&cluster)? > initial_replicas)).await?;
     until_replicated(&cluster).await?;
     let output = cluster.ashlar_raw(&["admin", "decommission", "nobody"]);
     ensure!(output.status.code() == Some(1), "an unknown datanode must be rejected");
@@ -240,11 +242,7 @@ async fn drain_waits_for_dead_datanode_with_only_replica() -> Result<()> {
             .await?;
     let client = cluster.client().await?;
     put_all(&client, 1, 1).await?;
-    let datanodes = ["dn1", "dn2", "dn3", "dn4"];
-    let holder = *datanodes
-        .iter()
-        .find(|name| cluster.replicas(name).is_ok_and(|replicas| !replicas.is_empty()))
-        .context("no datanode has a replica")?;
+    let holder = &cluster.fullest_datanode()?;
     cluster.kill(holder)?;
     until("the datanode is dead", async || Ok(datanode(&cluster, holder)?["state"] == "dead")).await?;
     cluster.ashlar(&["admin", "decommission", "--yes", "--no-wait", holder])?;

@@ -69,10 +69,7 @@ async fn safe_mode_allows_reads_and_blocks_changes() -> Result<()> {
     // Kill the leader and a datanode. Nothing is repaired while safe mode is on.
     let leader = cluster.leader().await?;
     cluster.kill(&leader)?;
-    let holder = ["dn1", "dn2", "dn3", "dn4"]
-        .into_iter()
-        .find(|node| cluster.replicas(node).is_ok_and(|replicas| !replicas.is_empty()));
-    let holder = holder.context("no datanode has the block")?;
+    let holder = &cluster.fullest_datanode()?;
     cluster.kill(holder)?;
     until("the block is under-replicated", async || {
         let status = cluster.ashlar_raw(&["admin", "status", "--json"]);
@@ -84,7 +81,8 @@ async fn safe_mode_allows_reads_and_blocks_changes() -> Result<()> {
     let heartbeat_age_ms = |cluster: &TestCluster| -> Result<u64> {
         let report: Value = serde_json::from_str(&cluster.ashlar(&["admin", "report", "--json"])?)?;
         let nodes = report["datanodes"].as_array().context("expected an array")?;
-        let datanode = nodes.iter().find(|node| node["host"] == holder).context("the datanode is not in the report")?;
+        let datanode =
+            nodes.iter().find(|node| node["host"] == *holder).context("the datanode is not in the report")?;
         datanode["last_heartbeat_ms"].as_u64().context("expected a number")
     };
     until("repair_after has elapsed twice", async || Ok(heartbeat_age_ms(&cluster)? > 8000)).await?;
