@@ -208,6 +208,14 @@ async fn removed_address(cluster: &TestCluster) -> Result<()> {
 /// Two of three namenodes are lost permanently. The third has the metadata, but cannot lead alone.
 async fn majority_lost(cluster: &mut TestCluster) -> Result<()> {
     cluster.ashlar(&["fs", "mkdir", "/kept"])?;
+    // The other two can commit without nn3, whose backup has only the entries that it has applied.
+    let admin = client::Admin::unconnected(&cluster.client_config()?);
+    until("all namenodes have applied the same entries", async || {
+        let statuses = admin.status().await;
+        let applied: Vec<u64> = statuses.into_iter().filter_map(|(_, status)| Some(status.ok()?.applied)).collect();
+        Ok(applied.len() == 3 && applied.iter().all(|index| *index == applied[0]))
+    })
+    .await?;
     for name in ["nn1", "nn4"] {
         cluster.kill(name)?;
         fs::remove_dir_all(cluster.root().join(name))?;
