@@ -45,16 +45,20 @@ fn any_replica(cluster: &TestCluster) -> Result<(String, PathBuf)> {
 
 async fn damaged_replica(cluster: &TestCluster) -> Result<()> {
     let (datanode, replica) = any_replica(cluster)?;
-    let file = File::options().read(true).write(true).open(replica)?;
+    let file = File::options().read(true).write(true).open(&replica)?;
     let offset = file.metadata()?.len() - 100;
     let mut byte = [0];
     file.read_exact_at(&mut byte, offset)?;
     file.write_all_at(&[byte[0] ^ 1], offset)?;
+    let damaged_content = fs::read(&replica)?;
     cluster.ashlar(&["admin", "scrub"])?;
     let finding = until_finding(cluster, "damaged-replicas").await?;
     ensure!(finding.summary.contains(&format!("({datanode}) found 1 damaged replica")), "{}", finding.summary);
     let node = finding.commands[0].rsplit(' ').next().context("expected a number")?.to_owned();
     until("the damaged replica is replaced", async || Ok(cluster.passes_fsck())).await?;
+    // The file is deleted after the repair. Until then, `any_replica` would return it for the next incident.
+    until("the damaged file is deleted", async || Ok(fs::read(&replica).unwrap_or_default() != damaged_content))
+        .await?;
     for command in finding.runbook_commands("Damaged replicas", &[("NODE", &node)])? {
         cluster.shell(&command)?;
     }
