@@ -1,7 +1,9 @@
 //! `admin ok-to-stop` and `admin wait`.
 
 use anyhow::{Result, ensure};
-use integration_tests::{ClusterOptions, TestCluster};
+use integration_tests::{ClusterOptions, TestCluster, until};
+
+use crate::operator::{admin, items};
 
 fn run_admin(cluster: &TestCluster, arguments: &[&str]) -> (Option<i32>, String) {
     let output = cluster.ashlar_raw(&[&["admin"], arguments].concat());
@@ -16,6 +18,12 @@ async fn ok_to_stop_counts_unavailable_nodes() -> Result<()> {
     cluster.ashlar(&["admin", "maintenance", "dn1", "--for", "1h"])?;
     cluster.stop("nn3").await?;
     cluster.leader().await?;
+    // A follower discards heartbeats until it has applied the registration, so a new leader may have none yet.
+    until("the leader has a heartbeat of each datanode", async || {
+        let report = admin(&cluster, &["report"])?;
+        Ok(items(&report["datanodes"]).iter().all(|datanode| datanode["state"] == "alive"))
+    })
+    .await?;
     for (nodes, code, text) in [
         (&["dn2"][..], 3, "writes would be refused: 1 host can take a block, and a write needs 2"),
         (&["dn2", "dn3"], 3, "1 block has no other replica"),

@@ -203,8 +203,11 @@ async fn web_page_acts_with_permissions_of_signed_in_user() -> Result<()> {
         Ok(page.contains("/hers") && page.contains("permission denied") && page.contains("uid 1000"))
     })
     .await?;
-    let leader = cluster.leader().await?;
-    let log = std::fs::read_to_string(cluster.root().join(&leader).join("audit.log"))?;
+    let log_path = cluster.root().join(cluster.leader().await?).join("audit.log");
+    // The page shows an entry before it is written to the file.
+    until("the audit log has the denied upload", async || Ok(std::fs::read_to_string(&log_path)?.contains("/hers")))
+        .await?;
+    let log = std::fs::read_to_string(&log_path)?;
     let entries = log.lines().map(serde_json::from_str::<Value>).filter_map(Result::ok);
     let entries: Vec<Value> = entries.filter(|line| line["path"] == "/hers").collect();
     ensure!(
