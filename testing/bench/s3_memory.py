@@ -43,7 +43,7 @@ def measure(cluster: Cluster) -> None:
         report("s3.peak_memory", "MiB", [cluster.memory_mib("VmHWM")["gateway"]], case=case)
 
     url = cluster.start_s3({"s3": {"connections_per_address": CONNECTIONS + CLIENTS}})
-    access, secret = cluster.access_key(os.getuid())
+    access, secret = cluster.access_key(0)
     variables = {"AWS_ENDPOINT_URL": url, "AWS_ACCESS_KEY_ID": access, "AWS_SECRET_ACCESS_KEY": secret}
     cluster.run("object", "mb", "memory")
     report_peak("idle")
@@ -56,5 +56,6 @@ def measure(cluster: Cluster) -> None:
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as directory, Cluster(ASHLAR, Path(directory, "c"), 3, variables={}) as started:
+        started.act_as_superuser()
         started.start()
         measure(started)

@@ -52,6 +52,8 @@ class TimedCluster(Cluster):
 @contextmanager
 def start_cluster(program: str) -> Iterator[TimedCluster]:
     with tempfile.TemporaryDirectory() as root, TimedCluster(program, Path(root, "cluster"), 1, variables={}) as cluster:
+        if os.getuid() != 0:
+            cluster.act_as_superuser()
         cluster.start()
         yield cluster
 
@@ -163,7 +165,7 @@ def change_pages(cluster: TimedCluster, point: Path) -> None:
 
 def listings(cluster: TimedCluster) -> None:
     """Lists one page of 1,000 objects, and one of 1,000 versions, half of which are noncurrent."""
-    url, credentials = cluster.start_s3(), ":".join(cluster.access_key(os.getuid()))
+    url, credentials = cluster.start_s3(), ":".join(cluster.access_key(0))
 
     def request(path: str, *options: str) -> dict[str, float]:
         command = ["curl", "-sSf", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3", "-u", credentials]

@@ -1,6 +1,5 @@
 """A cluster whose master keys a test changes."""
 
-import json
 import secrets
 from pathlib import Path
 from typing import Any
@@ -70,13 +69,6 @@ class KeyedCluster(Deployment):
             done = self.attempt("fs", "cat", prefix + name)
             assert (done.returncode, done.stdout) == (1, "") and message in done.stderr, done
         assert message in self.refusal("fs", "put", "-", prefix + "refused")
-
-    def findings(self, cause: str, text: str = "") -> list[Any]:
-        findings = json.loads(self.attempt("admin", "doctor", "--json").stdout)
-        return [finding for finding in findings if finding["cause"] == cause and text in finding["what"]]
-
-    def wait_for_finding(self, cause: str, text: str = "") -> Any:
-        return wait_until(f"doctor reports {cause}: {text}", lambda: self.findings(cause, text), TIMEOUT)[0]
 
     def wait_for_gauges(self, **values: int) -> None:
         expected = {f"ashlar_namenode_{name}": value for name, value in values.items()}

@@ -89,6 +89,10 @@ class Cluster(ExitStack):
         for name in names or self.namenodes:
             settings.write(self.config_file(name), settings.read(self.config_file(name)), changes)
 
+    def act_as_superuser(self) -> None:
+        """Gives client commands uid 0. This needs no root: the user who runs the namenodes may act as any user."""
+        settings.write(self.client_config, settings.read(self.client_config), {"client": {"user": {"uid": 0, "gid": 0, "groups": []}}})
+
     def _client(self, arguments: tuple[str | Path, ...], variables: dict[str, str], **options: Any) -> subprocess.CompletedProcess[str]:
         environment = os.environ | {"ASHLAR_CONFIG": str(self.client_config)} | variables
         return subprocess.run([*self.launcher("client"), self.ashlar, *arguments], env=environment, check=False, capture_output=True, text=True, **options)
@@ -143,6 +147,17 @@ class Cluster(ExitStack):
     def status(self) -> dict[str, Any]:
         """Returns the output of `admin status`, whose exit code is not 0 for a degraded cluster."""
         return json.loads(self._client(("admin", "status", "--json"), {}).stdout or "{}")
+
+    def findings(self, cause: str, text: str = "") -> list[dict[str, Any]]:
+        """Returns the findings of `admin doctor` that have this cause, and `text` in their description."""
+        findings = json.loads(self.attempt("admin", "doctor", "--json").stdout)
+        return [finding for finding in findings if finding["cause"] == cause and text in finding["what"]]
+
+    def wait_for_finding(self, cause: str, text: str = "") -> dict[str, Any]:
+        return wait_until(f"doctor reports {cause} {text}", lambda: self.findings(cause, text))[0]
+
+    def wait_for_no_finding(self, cause: str) -> None:
+        wait_until(f"doctor stops reporting {cause}", lambda: not self.findings(cause))
 
     def leader(self) -> str:
         """Returns the name of the leader's process."""

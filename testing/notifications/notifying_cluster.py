@@ -47,12 +47,6 @@ class NotifyingCluster(Cluster):
         """Returns the output of an `admin` command, whatever its exit code."""
         return self.attempt("admin", *arguments).stdout
 
-    def wait_for_finding(self, cause: str) -> dict[str, Any]:
-        def find() -> list[dict[str, Any]]:
-            return [finding for finding in json.loads(self.report("doctor", "--json")) if finding["cause"] == cause]
-
-        return wait_until(f"doctor reports {cause}", find, DELIVERY_TIMEOUT)[0]
-
     def page(self, path: str, uid: int = 0) -> str:
         browser = build_opener(ProxyHandler({}), HTTPCookieProcessor())
         form = urlencode({name: self.key(uid)[name] for name in ("access_key", "secret_key")})

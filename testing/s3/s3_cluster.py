@@ -10,7 +10,6 @@ import trustme
 from botocore.config import Config
 from harness.cluster import IS_ENCRYPTED, Cluster
 from harness.commands import ASHLAR, TOOLS
-from harness.settings import read, write
 from harness.wait import TIMEOUT
 
 # boto3 generates the class at run time.
@@ -28,8 +27,7 @@ class S3Cluster(Cluster):
     def __init__(self, root: Path, nodes: int = 3, program: str = ASHLAR, encrypted: bool = IS_ENCRYPTED) -> None:
         super().__init__(program, root, nodes, variables={}, encrypted=encrypted)
         self.authority = root / "ca.pem"
-        # The user who runs the namenodes may act as any user, so the tests are the same with and without root.
-        write(self.client_config, read(self.client_config), {"client": {"user": {"uid": 0, "gid": 0, "groups": []}}})
+        self.act_as_superuser()
 
     def serve(self, variables: dict[str, str] | None = None, **settings: Any) -> None:
         """Starts the servers, and a gateway of this version with these settings."""

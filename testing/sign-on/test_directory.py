@@ -54,20 +54,6 @@ def show(cluster: Deployment, name: str) -> Any:
     return cluster.json("admin", "user", "show", name)
 
 
-def findings(cluster: Deployment, cause: str) -> str:
-    """Returns the JSON of what `admin doctor` reports with this cause."""
-    report = json.loads(cluster.attempt("admin", "doctor", "--json").stdout)
-    return "".join(json.dumps(finding) for finding in report if finding["cause"] == cause)
-
-
-def wait_for_finding(cluster: Deployment, cause: str, text: str) -> None:
-    wait_until(f"doctor reports {text!r}", lambda: text in findings(cluster, cause), TIMEOUT)
-
-
-def wait_for_recovery(cluster: Deployment, cause: str) -> None:
-    wait_until(f"doctor stops reporting {cause}", lambda: not findings(cluster, cause), TIMEOUT)
-
-
 def group_directory(cluster: Deployment, path: str, group: str) -> None:
     """Creates a directory with the entry `file`, which only a group may use."""
     cluster.run("fs", "mkdir", "-p", path)
@@ -262,7 +248,7 @@ def test_outage_disables_nobody_and_is_reported(cluster, issuer, ldap, hdfs):
     show(cluster, known.name)
     before = cluster.json("admin", "user", "ls")
     with ldap.outage():
-        wait_for_finding(cluster, "directory", ldap.starttls_url)
+        cluster.wait_for_finding("directory", ldap.starttls_url)
         assert cluster.json("admin", "user", "ls") == before
         group_directory(cluster, "/outage", group.name)
         assert cluster.pod(issuer.token(known.name)).run("fs", "cat", "/outage/file") == "text"
@@ -270,7 +256,7 @@ def test_outage_disables_nobody_and_is_reported(cluster, issuer, ldap, hdfs):
         cluster.run("admin", "key", "create", "--user=daemon")
         failure = cluster.attempt("fs", "chown", unknown.name, "/outage")
         assert (failure.returncode, "directory cannot be reached" in failure.stderr) == (1, True), failure.stderr
-    wait_for_recovery(cluster, "directory")
+    cluster.wait_for_no_finding("directory")
     cluster.run("fs", "chown", unknown.name, "/outage")
 
 
@@ -294,12 +280,12 @@ def test_conflicting_uid_is_reported_and_not_applied(cluster, ldap):
     cluster.run("admin", "user", "add", "holder", f"--uid={late.id}")
     ldap.replace(user_dn(moved.name), "uidNumber", next(IDS))
     assert cluster.attempt("admin", "user", "show", late.name).returncode == 1
-    wait_for_finding(cluster, "account-conflict", f"user {moved.name}: it has uid {moved.id} in the cluster")
-    wait_for_finding(cluster, "account-conflict", f"user {late.name}: uid {late.id} is that of holder")
+    cluster.wait_for_finding("account-conflict", f"user {moved.name}: it has uid {moved.id} in the cluster")
+    cluster.wait_for_finding("account-conflict", f"user {late.name}: uid {late.id} is that of holder")
     assert show(cluster, moved.name)["uid"] == moved.id
     cluster.run("admin", "user", "rm", "holder")
     cluster.run("admin", "user", "rm", moved.name)
-    wait_for_recovery(cluster, "account-conflict")
+    cluster.wait_for_no_finding("account-conflict")
     assert show(cluster, late.name)["uid"] == late.id
     assert show(cluster, moved.name)["uid"] != moved.id
 
@@ -313,7 +299,7 @@ def test_filter_syntax_and_other_spellings_match_nobody(cluster, ldap):
             assert done.returncode != 0, ownership
             assert len(name) > 100 or "ashlar: unknown" in done.stderr, done.stderr
     assert user.name not in cluster.run("admin", "user", "ls")
-    assert not findings(cluster, "directory")
+    assert not cluster.findings("directory")
     ldap.add(group_entry("r&d (*)", 3100))
     cluster.run("fs", "chown", ":r&d (*)", "/filters")
     assert cluster.json("fs", "stat", "/filters")[0]["gid"] == 3100
@@ -381,14 +367,14 @@ def test_untrusted_server_and_wrong_password_are_reported():
         cluster.start()
         assert show(cluster, "ann")["uid"] == 2001
         ldap.password_file.write_text("wrong horse")
-        wait_for_finding(cluster, "directory", "invalidCredentials")
+        cluster.wait_for_finding("directory", "invalidCredentials")
         ldap.password_file.write_text(PASSWORD)
-        wait_for_recovery(cluster, "directory")
+        cluster.wait_for_no_finding("directory")
         for changes, reason in [({"ca_file": other.ca_file}, "certificate"), ({"base": "dc=example,dc=org"}, "does not exist")]:
             cluster.configure(ldap.settings(**changes))
             cluster.kill("nn1")
             cluster.start_servers()
-            wait_for_finding(cluster, "directory", reason)
+            cluster.wait_for_finding("directory", reason)
         assert not show(cluster, "ann")["disabled"]
         assert "horse" not in cluster.log("nn1").read_text()
 
@@ -416,13 +402,13 @@ def test_mass_departure_from_the_name_service_needs_confirmation(tmp_path):
         group_directory(cluster, "/research", "research")
         assert cluster.run("fs", "ls", "-ld", "/research").split()[2:4] == ["root", "research"]
         list_users()
-        wait_for_finding(cluster, "directory", "3 of 3 users are missing")
+        cluster.wait_for_finding("directory", "3 of 3 users are missing")
         list_users("ann")
-        wait_for_finding(cluster, "directory", "2 of 3 users are missing from the directory (bob, eve)")
+        cluster.wait_for_finding("directory", "2 of 3 users are missing from the directory (bob, eve)")
         assert departed() == []
         for name in ("bob", "eve"):
             cluster.run("admin", "user", "disable", name)
-        wait_for_recovery(cluster, "directory")
+        cluster.wait_for_no_finding("directory")
         assert departed() == ["bob", "eve"]
 
 

@@ -11,18 +11,6 @@ from harness.wait import TIMEOUT, wait_until
 FAILING = 'ashlar_namenode_provider_failing{provider="corp"}'
 
 
-def findings(cluster, cause):
-    return [finding for finding in json.loads(cluster.attempt("admin", "doctor", "--json").stdout) if finding["cause"] == cause]
-
-
-def wait_for_finding(cluster, cause):
-    return wait_until(f"doctor reports {cause}", lambda: findings(cluster, cause), TIMEOUT)[0]
-
-
-def wait_for_no_finding(cluster, cause):
-    wait_until(f"doctor stops reporting {cause}", lambda: not findings(cluster, cause), TIMEOUT)
-
-
 def audit_entry(cluster, **fields):
     def find():
         lines = (cluster.root / "nn1/audit.log").read_text().split("\n")[:-1]
@@ -34,12 +22,12 @@ def audit_entry(cluster, **fields):
 def test_outage_of_a_provider_is_reported_and_its_last_keys_serve(cluster, issuer, name):
     cluster.pod(issuer.token(name)).run("whoami")
     with issuer.outage():
-        finding = wait_for_finding(cluster, "identity-provider")
+        finding = cluster.wait_for_finding("identity-provider")
         assert finding["severity"] == "notice"
         assert "notice: the leader cannot load the keys of provider corp" in cluster.attempt("admin", "status").stdout
         assert cluster.metrics()[FAILING] == 1
         assert name in cluster.pod(issuer.token(name)).run("whoami")
-    wait_for_no_finding(cluster, "identity-provider")
+    cluster.wait_for_no_finding("identity-provider")
     assert cluster.metrics()[FAILING] == 0
 
 
@@ -47,21 +35,21 @@ def test_keys_and_logins_work_after_a_restart_during_an_outage(cluster, issuer, 
     person = cluster.person().login(issuer, name)
     with issuer.outage():
         cluster.restart()
-        assert "its tokens are refused" in wait_for_finding(cluster, "identity-provider")["explains"][0]
+        assert "its tokens are refused" in cluster.wait_for_finding("identity-provider")["explains"][0]
         cluster.run("fs", "ls", "/")
         person.run("fs", "ls", "/")
-    wait_for_no_finding(cluster, "identity-provider")
+    cluster.wait_for_no_finding("identity-provider")
     cluster.pod(issuer.token(name)).run("fs", "ls", "/")
 
 
 def test_wrong_clock_of_a_provider_is_reported(cluster, issuer):
     issuer.date_offset = 600
     try:
-        assert "s ahead of the leader's" in wait_for_finding(cluster, "clock-skew")["what"]
+        assert "s ahead of the leader's" in cluster.wait_for_finding("clock-skew")["what"]
         assert cluster.metrics()['ashlar_namenode_provider_clock_offset_seconds{provider="corp"}'] > 500
     finally:
         issuer.date_offset = 0
-    wait_for_no_finding(cluster, "clock-skew")
+    cluster.wait_for_no_finding("clock-skew")
 
 
 @pytest.mark.parametrize(
@@ -157,9 +145,9 @@ def test_admin_group_without_a_supergroup_is_reported(start_cluster, issuer, nam
     cluster = start_cluster(issuer.provider(admin_group="admins"))
     admin = cluster.pod(issuer.token(name, groups=["admins"]))
     assert admin.attempt("fs", "mkdir", "/top").returncode == 1
-    assert "has no supergroup" in wait_for_finding(cluster, "identity-provider")["what"]
+    assert "has no supergroup" in cluster.wait_for_finding("identity-provider")["what"]
     cluster.run("admin", "supergroup", "600")
-    wait_for_no_finding(cluster, "identity-provider")
+    cluster.wait_for_no_finding("identity-provider")
     admin.run("fs", "mkdir", "/top")
 
 

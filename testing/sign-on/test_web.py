@@ -231,17 +231,21 @@ def test_callback_has_the_address_of_the_proxy(browser):
 
 
 def test_attempts_are_limited_for_each_address(issuer, browser, name):
-    deadline = time.monotonic() + TIMEOUT
     admitted = 0
     with closing(HTTPConnection(urlsplit(browser.site).netloc, timeout=TIMEOUT, source_address=("127.0.0.2", 0))) as connection:
-        while True:
+
+        def refusal():
+            nonlocal admitted
             connection.request("GET", "/sign-in/corp")
             response = connection.getresponse()
             response.read()
             if response.status != 303:
-                break
+                return response
             admitted += 1
-            assert time.monotonic() < deadline
+            return None
+
+        # With pauses, the attempts could stay below the rate limit.
+        response = wait_until("an attempt is refused", refusal, interval=0)
     assert (response.status, response.headers["Retry-After"]) == (429, "1")
     assert admitted >= 200
     assert browser.sign_in(issuer, name).status == 200
