@@ -85,10 +85,10 @@ class RawClient:
             body = f"{len(body):x}\r\n".encode() + body + b"\r\n0\r\n\r\n"
         if body:
             connection.send(body)
-        answer = connection.getresponse()
-        content = answer.read()
+        response = connection.getresponse()
+        content = response.read()
         connection.close()
-        return answer.status, {name.lower(): value for name, value in answer.getheaders()}, content
+        return response.status, {name.lower(): value for name, value in response.getheaders()}, content
 
     def request(
         self, method: str, target: str, body: bytes = b"", headers: Headers | None = None, signer: Signer | None = None, digest: str = "",
@@ -102,11 +102,11 @@ class RawClient:
         return self.send(method, target, whole, body)
 
 
-def expect(answer: Response, status: int, code: str | None = None) -> Response:
-    found = re.search(rb"<Code>(\w+)</Code>", answer[2])
+def expect(response: Response, status: int, code: str | None = None) -> Response:
+    found = re.search(rb"<Code>(\w+)</Code>", response[2])
     got = found[1].decode() if found else None
-    assert (answer[0], got) == (status, code), f"expected {status} {code}, got {answer[0]} {got}: {answer[2][:300]!r}"
-    return answer
+    assert (response[0], got) == (status, code), f"expected {status} {code}, got {response[0]} {got}: {response[2][:300]!r}"
+    return response
 
 
 def content_md5(body: bytes) -> str:

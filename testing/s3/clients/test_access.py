@@ -8,9 +8,9 @@ from s3_calls import deny, finish_upload, md5, refused
 
 def test_acls_apply_as_ownership_controls_allow(s3, other, anonymous, bucket):
     s3.put_object(Bucket=bucket, Key="listed", Body=b"1", ACL="private")
-    for told in [s3.get_object_acl(Bucket=bucket, Key="listed"), s3.get_bucket_acl(Bucket=bucket)]:
-        [grant] = told["Grants"]
-        assert grant["Permission"] == "FULL_CONTROL" and grant["Grantee"]["ID"] == told["Owner"]["ID"], told
+    for response in [s3.get_object_acl(Bucket=bucket, Key="listed"), s3.get_bucket_acl(Bucket=bucket)]:
+        [grant] = response["Grants"]
+        assert grant["Permission"] == "FULL_CONTROL" and grant["Grantee"]["ID"] == response["Owner"]["ID"], response
         assert grant["Grantee"]["Type"] == "CanonicalUser"
     s3.put_object_acl(Bucket=bucket, Key="listed", ACL="private")
     s3.put_bucket_acl(Bucket=bucket, ACL="private")
@@ -21,7 +21,7 @@ def test_acls_apply_as_ownership_controls_allow(s3, other, anonymous, bucket):
 
     # They count once the ownership controls of the bucket let them.
     ownership = lambda name: s3.put_bucket_ownership_controls(Bucket=bucket, OwnershipControls={"Rules": [{"ObjectOwnership": name}]})
-    readable = lambda who, key: who.get_object(Bucket=bucket, Key=key)["Body"].read() == b"1"
+    readable = lambda client, key: client.get_object(Bucket=bucket, Key=key)["Body"].read() == b"1"
     ownership("BucketOwnerPreferred")
     s3.put_object(Bucket=bucket, Key="shown/all", Body=b"1", ACL="public-read")
     s3.put_object(Bucket=bucket, Key="shown/users", Body=b"1")
@@ -62,9 +62,9 @@ def test_acls_apply_as_ownership_controls_allow(s3, other, anonymous, bucket):
     assert readable(anonymous, "shown/all")
     ownership("BucketOwnerEnforced")
     refused(403, "AccessDenied", anonymous.get_object, Bucket=bucket, Key="shown/all")
-    told = s3.get_object_attributes(Bucket=bucket, Key="listed", ObjectAttributes=["ETag", "StorageClass", "ObjectSize"])
-    assert (told["ETag"].strip('"'), told["StorageClass"], told["ObjectSize"]) == (md5(b"1"), "STANDARD", 1), told
-    assert "Checksum" not in told and "ObjectParts" not in told
+    response = s3.get_object_attributes(Bucket=bucket, Key="listed", ObjectAttributes=["ETag", "StorageClass", "ObjectSize"])
+    assert (response["ETag"].strip('"'), response["StorageClass"], response["ObjectSize"]) == (md5(b"1"), "STANDARD", 1), response
+    assert "Checksum" not in response and "ObjectParts" not in response
     got = s3.get_object(Bucket=bucket, Key="listed", ResponseContentType="text/asked", ResponseCacheControl="no-cache",
                         ResponseContentDisposition="inline", ResponseContentLanguage="mi", ResponseContentEncoding="x",
                         ResponseExpires="Thu, 01 Dec 1994 16:00:00 GMT")
@@ -92,8 +92,8 @@ def test_policy_overrides_mode_bits(s3, other, anonymous, bucket):
     def put(*statements):
         s3.put_bucket_policy(Bucket=bucket, Policy=json.dumps({"Version": "2012-10-17", "Statement": list(statements)}))
 
-    def allow(principal, action, resource, **more):
-        return {"Effect": "Allow", "Principal": principal, "Action": action, "Resource": resource, **more}
+    def allow(principal, action, resource, **fields):
+        return {"Effect": "Allow", "Principal": principal, "Action": action, "Resource": resource, **fields}
 
     refused(404, "NoSuchBucketPolicy", s3.get_bucket_policy, Bucket=bucket)
     for outsider in [anonymous, other]:

@@ -55,7 +55,7 @@ def test_killed_gateway_leaves_no_partial_upload(cluster, s3, bucket):
     parts = {"Parts": [{"PartNumber": at, "ETag": etag} for at, etag in enumerate(etags, 1)]}
     done = s3.complete_multipart_upload(MultipartUpload=parts, **name)
     assert s3.get_object(Bucket=bucket, Key="whole")["Body"].read() == one + two
-    # Asked once more through a third gateway, as by a client that never heard the answer.
+    # A client that lost the response repeats the request through a third gateway.
     third = start_victim(cluster)
     assert third.complete_multipart_upload(MultipartUpload=parts, **name)["ETag"] == done["ETag"]
     cluster.kill(VICTIM)
@@ -83,12 +83,12 @@ def test_completion_is_atomic_when_the_gateway_is_killed(cluster, s3, bucket):
                 return None
 
         with concurrent.futures.ThreadPoolExecutor(12) as pool:
-            asked = [pool.submit(complete, victim, key) for key in uploads]
-            next(concurrent.futures.as_completed(asked))
+            futures = [pool.submit(complete, victim, key) for key in uploads]
+            next(concurrent.futures.as_completed(futures))
             cluster.kill(VICTIM)
-            answered = [request.result() is not None for request in asked]
-        for told, (key, (_, body, _)) in zip(answered, uploads.items()):
-            if told:
+            acknowledged = [request.result() is not None for request in futures]
+        for is_acknowledged, (key, (_, body, _)) in zip(acknowledged, uploads.items()):
+            if is_acknowledged:
                 assert s3.get_object(Bucket=bucket, Key=key)["Body"].read() == body, "what was acknowledged is there"
             etag = complete(s3, key)["ETag"]
             assert etag == f'"{hashlib.md5(hashlib.md5(body).digest()).hexdigest()}-1"'
@@ -120,7 +120,7 @@ def test_put_is_atomic_when_the_gateway_is_killed(cluster, s3, bucket):
                 allowed[key] = [content]
 
         with concurrent.futures.ThreadPoolExecutor(len(sent)) as pool:
-            asked = [pool.submit(put, key) for key in sent]
+            futures = [pool.submit(put, key) for key in sent]
             for _ in range(dice.randrange(3, 12)):
                 # The gateway that lives serves meanwhile, and gives whole versions only.
                 key = dice.choice(list(sent))
@@ -130,7 +130,7 @@ def test_put_is_atomic_when_the_gateway_is_killed(cluster, s3, bucket):
                 except s3.exceptions.NoSuchKey:
                     pass
             cluster.kill(VICTIM)
-            for done in asked:
+            for done in futures:
                 done.result()
         for key, contents in allowed.items():
             try:
@@ -150,7 +150,7 @@ def test_read_during_overwrite_returns_one_version(s3, bucket):
     bodies = list(versions.values())
     s3.put_object(Bucket=bucket, Key="hot", Body=bodies[0])
     slow = s3.get_object(Bucket=bucket, Key="hot")
-    begun = slow["Body"].read(10_000)
+    first_bytes = slow["Body"].read(10_000)
 
     def write(first):
         for turn in range(8):
@@ -165,5 +165,5 @@ def test_read_during_overwrite_returns_one_version(s3, bucket):
         for done in [pool.submit(write, 1), pool.submit(write, 2)] + [pool.submit(read) for _ in range(4)]:
             done.result()
     s3.delete_object(Bucket=bucket, Key="hot")
-    assert begun + slow["Body"].read() == bodies[0], "who has begun to read reads on, whatever becomes of the object"
+    assert first_bytes + slow["Body"].read() == bodies[0], "who has begun to read reads on, whatever becomes of the object"
     assert not keys(s3, bucket)

@@ -18,16 +18,16 @@ def test_created_bucket_is_found(s3, bucket):
 
 def test_bucket_options_are_validated_and_have_defaults(s3, other, wire, bucket):
     name = f"{bucket}-made"
-    make = lambda **more: s3.create_bucket(Bucket=name, **more)
-    refused(400, "InvalidLocationConstraint", make, CreateBucketConfiguration={"LocationConstraint": "eu-west-1"})
-    refused(400, "AccessControlListNotSupported", make, ACL="public-read")
-    refused(400, "AccessControlListNotSupported", make, GrantWriteACP="id=1")
-    refused(400, "InvalidBucketAclWithObjectOwnership", make, ObjectOwnership="BucketOwnerEnforced", ACL="public-read")
+    create = lambda **options: s3.create_bucket(Bucket=name, **options)
+    refused(400, "InvalidLocationConstraint", create, CreateBucketConfiguration={"LocationConstraint": "eu-west-1"})
+    refused(400, "AccessControlListNotSupported", create, ACL="public-read")
+    refused(400, "AccessControlListNotSupported", create, GrantWriteACP="id=1")
+    refused(400, "InvalidBucketAclWithObjectOwnership", create, ObjectOwnership="BucketOwnerEnforced", ACL="public-read")
     refused(404, "404", s3.head_bucket, Bucket=name)
     expect(wire.request("PUT", f"/{name}", b"<CreateBucketConfiguration>"), 400, "MalformedXML")
-    make(ObjectOwnership="BucketOwnerEnforced", CreateBucketConfiguration={"Tags": [{"Key": "k", "Value": "v"}]})
+    create(ObjectOwnership="BucketOwnerEnforced", CreateBucketConfiguration={"Tags": [{"Key": "k", "Value": "v"}]})
     assert s3.get_bucket_tagging(Bucket=name)["TagSet"] == [{"Key": "k", "Value": "v"}]
-    make()
+    create()
     refused(409, "BucketAlreadyExists", other.create_bucket, Bucket=name)
     refused(403, "AccessDenied", other.delete_bucket, Bucket=name)
     refused(403, "403", other.head_bucket, Bucket=name)

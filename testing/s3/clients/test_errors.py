@@ -39,12 +39,12 @@ def test_errors_and_edge_cases_match_amazon(s3, wire, bucket):
 
 @pytest.mark.usefixtures("ranged")
 def test_error_names_its_request_and_resource(wire, bucket):
-    _, headers, told = expect(wire.request("GET", f"/{bucket}/no/such&key"), 404, "NoSuchKey")
+    _, headers, body = expect(wire.request("GET", f"/{bucket}/no/such&key"), 404, "NoSuchKey")
     assert headers["content-type"] == "application/xml" and headers["x-amz-request-id"], headers
-    number = re.search(rb"<RequestId>(\w+)</RequestId>", told)[1].decode()
-    assert number == headers["x-amz-request-id"] and b"<Resource>/" in told and b"no/such&amp;key</Resource>" in told, told
-    status, headers, told = wire.request("HEAD", f"/{bucket}/none")
-    assert (status, told) == (404, b"") and headers["x-amz-request-id"]
+    number = re.search(rb"<RequestId>(\w+)</RequestId>", body)[1].decode()
+    assert number == headers["x-amz-request-id"] and b"<Resource>/" in body and b"no/such&amp;key</Resource>" in body, body
+    status, headers, body = wire.request("HEAD", f"/{bucket}/none")
+    assert (status, body) == (404, b"") and headers["x-amz-request-id"]
     for method in ["PATCH", "TRACE", "BREW"]:
         expect(wire.send(method, f"/{bucket}/ranged", {"host": wire.host}), 405, "MethodNotAllowed")
     expect(wire.request("GET", "/NoBucket/k"), 400, "InvalidBucketName")

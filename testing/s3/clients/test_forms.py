@@ -23,19 +23,19 @@ def test_form_upload_obeys_its_policy(s3, wire, bucket):
         signer = signer or wire.signer()
         fields = {"key": key, "x-amz-algorithm": "AWS4-HMAC-SHA256", "x-amz-credential": f"{signer.key}/{signer.scope}", "x-amz-date": signer.date, **fields}
         until = datetime.datetime.now(datetime.UTC) + datetime.timedelta(seconds=lifetime)
-        asked = [{"bucket": bucket}, ["starts-with", "$key", "form/"], *conditions]
-        asked += [{name: fields[name]} for name in fields if name.startswith("x-amz-") and name not in ("x-amz-signature",)]
-        policy = base64.b64encode(json.dumps({"expiration": until.strftime("%Y-%m-%dT%H:%M:%SZ"), "conditions": asked}).encode()).decode()
+        all_conditions = [{"bucket": bucket}, ["starts-with", "$key", "form/"], *conditions]
+        all_conditions += [{name: fields[name]} for name in fields if name.startswith("x-amz-") and name not in ("x-amz-signature",)]
+        policy = base64.b64encode(json.dumps({"expiration": until.strftime("%Y-%m-%dT%H:%M:%SZ"), "conditions": all_conditions}).encode()).decode()
         return {**fields, "policy": policy, "x-amz-signature": signer.sign(policy)}
 
     expect(form(wire, bucket, signed(), b"by a form"), 204)
     got = s3.get_object(Bucket=bucket, Key="form/upload.txt")
     assert got["Body"].read() == b"by a form"
-    status, _, told = form(wire, bucket, signed(conditions=[{"success_action_status": "201"}], success_action_status="201"), b"again")
-    assert status == 201 and b"<Key>form/upload.txt</Key>" in told and f"<Bucket>{bucket}</Bucket>".encode() in told, told
+    status, _, document = form(wire, bucket, signed(conditions=[{"success_action_status": "201"}], success_action_status="201"), b"again")
+    assert status == 201 and b"<Key>form/upload.txt</Key>" in document and f"<Bucket>{bucket}</Bucket>".encode() in document, document
     tags = "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>"
-    more = {"tagging": tags, "Content-Type": "text/x-form", "x-amz-meta-colour": "blue"}
-    expect(form(wire, bucket, signed(conditions=[{"tagging": tags}, {"Content-Type": "text/x-form"}], **more), b"tagged"), 204)
+    extra_fields = {"tagging": tags, "Content-Type": "text/x-form", "x-amz-meta-colour": "blue"}
+    expect(form(wire, bucket, signed(conditions=[{"tagging": tags}, {"Content-Type": "text/x-form"}], **extra_fields), b"tagged"), 204)
     head = s3.head_object(Bucket=bucket, Key="form/upload.txt")
     assert (head["ContentType"], head["Metadata"]) == ("text/x-form", {"colour": "blue"}), head
     assert s3.get_object_tagging(Bucket=bucket, Key="form/upload.txt")["TagSet"] == [{"Key": "a", "Value": "b"}]

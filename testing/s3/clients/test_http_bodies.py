@@ -56,37 +56,37 @@ def test_chunks_and_trailers_are_verified(s3, wire, bucket):
     whole = b"".join(pieces)
     crc = base64.b64encode(binascii.crc32(whole).to_bytes(4, "big"))
 
-    def put(framing, make, length=None, **more):
+    def put(framing, make, length=None, **extra_headers):
         signer = wire.signer()
-        headers = {"x-amz-decoded-content-length": str(len(whole) if length is None else length), "content-encoding": "aws-chunked", **more}
+        headers = {"x-amz-decoded-content-length": str(len(whole) if length is None else length), "content-encoding": "aws-chunked", **extra_headers}
         headers, seed = signer.headers("PUT", f"/{bucket}/chunked", headers, framing)
         body = make(signer, seed)
         return wire.send("PUT", f"/{bucket}/chunked", headers | {"content-length": str(len(body))}, body)
 
     signed, trailed, unsigned = ("STREAMING-AWS4-HMAC-SHA256-PAYLOAD", "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER", "STREAMING-UNSIGNED-PAYLOAD-TRAILER")
     trailer = {"x-amz-trailer": "x-amz-checksum-crc32"}
-    right = b"x-amz-checksum-crc32:" + crc
+    valid_trailer = b"x-amz-checksum-crc32:" + crc
     expect(put(signed, lambda signer, seed: signer.chunks(pieces, seed)), 200)
     assert s3.get_object(Bucket=bucket, Key="chunked")["Body"].read() == whole
     assert "ContentEncoding" not in s3.head_object(Bucket=bucket, Key="chunked")
     s3.delete_object(Bucket=bucket, Key="chunked")
-    expect(put(trailed, lambda signer, seed: signer.chunks(pieces, seed, right), **trailer), 200)
+    expect(put(trailed, lambda signer, seed: signer.chunks(pieces, seed, valid_trailer), **trailer), 200)
     s3.delete_object(Bucket=bucket, Key="chunked")
     plain = lambda end: lambda signer, seed: f"{len(whole):x}\r\n".encode() + whole + b"\r\n0\r\n" + end
-    expect(put(unsigned, plain(right + b"\r\n\r\n"), **trailer), 200)
+    expect(put(unsigned, plain(valid_trailer + b"\r\n\r\n"), **trailer), 200)
     s3.delete_object(Bucket=bucket, Key="chunked")
     forged = lambda signer, seed: signer.chunks(pieces, "0" * 64)
     expect(put(signed, forged), 403, "SignatureDoesNotMatch")
     expect(put(signed, lambda signer, seed: signer.chunks(pieces, seed).replace(b"tail", b"fail")), 403, "SignatureDoesNotMatch")
     expect(put(trailed, lambda signer, seed: signer.chunks(pieces, seed, b"x-amz-checksum-crc32:AAAAAA=="), **trailer), 400, "BadDigest")
-    expect(put(trailed, lambda signer, seed: signer.chunks(pieces, seed, right).replace(crc, b"AAAAAA=="), **trailer), 403, "SignatureDoesNotMatch")
+    expect(put(trailed, lambda signer, seed: signer.chunks(pieces, seed, valid_trailer).replace(crc, b"AAAAAA=="), **trailer), 403, "SignatureDoesNotMatch")
     expect(put(unsigned, plain(b"x-amz-checksum-crc32:AAAAAA==\r\n\r\n"), **trailer), 400, "BadDigest")
     expect(put(unsigned, plain(b"\r\n"), **trailer), 400, "MalformedTrailerError")
     expect(put(unsigned, plain(b"x-amz-checksum-sha1:AAAA\r\n\r\n"), **trailer), 400, "MalformedTrailerError")
     expect(put(signed, lambda signer, seed: signer.chunks(pieces, seed), length=len(whole) + 1), 400, "IncompleteBody")
     expect(put(signed, lambda signer, seed: signer.chunks(pieces, seed), length=len(whole) - 1), 400, "IncompleteBody")
-    for rubbish in [b"zz\r\nabc\r\n", b"5;chunk-signature=\r\nabc", b"\r\n\r\n", b"ffffffffffffffffff\r\n"]:
-        expect(put(signed, lambda signer, seed: rubbish), 400, "IncompleteBody")
+    for malformed in [b"zz\r\nabc\r\n", b"5;chunk-signature=\r\nabc", b"\r\n\r\n", b"ffffffffffffffffff\r\n"]:
+        expect(put(signed, lambda signer, seed: malformed), 400, "IncompleteBody")
     signer = wire.signer()
     headers, seed = signer.headers("PUT", f"/{bucket}/chunked", {}, signed)
     body = signer.chunks(pieces, seed)
@@ -102,20 +102,20 @@ def test_refused_upload_receives_its_error(s3, wire, bucket):
     headers, _ = wire.signer(secret="wrong").headers("PUT", f"/{bucket}/refused", {}, "UNSIGNED-PAYLOAD")
     headers |= {"content-length": str(len(body)), "expect": "100-continue"}
 
-    def waiting(headers):
-        """What is answered to one who waits to be asked for the body."""
+    def send_headers(headers):
+        """Sends a request without its body, and returns the connection and the first response."""
         host, port = wire.host.split(":")
         connection = socket.create_connection((host, int(port)), timeout=TIMEOUT)
         lines = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
         connection.sendall(f"PUT /{bucket}/refused HTTP/1.1\r\n{lines}\r\n".encode())
         return connection, connection.recv(65536)
 
-    connection, answer = waiting(headers)
-    assert answer.startswith(b"HTTP/1.1 403"), answer
+    connection, response = send_headers(headers)
+    assert response.startswith(b"HTTP/1.1 403"), response
     connection.close()
     headers, _ = wire.signer().headers("PUT", f"/{bucket}/refused", {}, "UNSIGNED-PAYLOAD")
-    connection, answer = waiting(headers | {"content-length": "5", "expect": "100-continue"})
-    assert answer.startswith(b"HTTP/1.1 100"), answer
+    connection, response = send_headers(headers | {"content-length": "5", "expect": "100-continue"})
+    assert response.startswith(b"HTTP/1.1 100"), response
     connection.sendall(b"12345")
     assert connection.recv(65536).startswith(b"HTTP/1.1 200")
     connection.close()

@@ -13,9 +13,9 @@ def test_range_header_follows_http(cluster, s3, wire, bucket):
     def get(range, key="ranged", method="GET", **headers):
         return wire.request(method, f"/{bucket}/{key}", headers={"range": range, **{name.replace("_", "-"): value for name, value in headers.items()}})
 
-    for range, part, told in [("bytes=0-0", b"0", "0-0"), ("bytes=-3", b"789", "7-9"), ("bytes=8-", b"89", "8-9"), ("bytes=3-99", b"3456789", "3-9")]:
+    for range, part, content_range in [("bytes=0-0", b"0", "0-0"), ("bytes=-3", b"789", "7-9"), ("bytes=8-", b"89", "8-9"), ("bytes=3-99", b"3456789", "3-9")]:
         status, headers, got = get(range)
-        assert (status, got, headers["content-range"]) == (206, part, f"bytes {told}/10"), (range, status, got)
+        assert (status, got, headers["content-range"]) == (206, part, f"bytes {content_range}/10"), (range, status, got)
     for odd in ["bytes=5-3", "bytes=0-1,3-4", "lines=1-2", "bytes=", "bytes=a-b", "nonsense"]:
         status, headers, got = get(odd)
         assert (status, got) == (200, body) and "content-range" not in headers, (odd, status, got)
@@ -43,9 +43,9 @@ def test_preconditions_are_evaluated_in_order(s3, wire, bucket):
                             ({"if-modified-since": future}, 304), ({"if-none-match": "*"}, 304), ({"if-match": '"x"', "if-none-match": etag}, 412),
                             ({"if-match": etag.strip('"')}, 200), ({"if-match": etag, "range": "bytes=0-0"}, 206), ({"if-match": '"x"', "range": "bytes=7-"}, 412)]:
         for method in ["GET", "HEAD"]:
-            answer = wire.request(method, f"/{bucket}/guarded", headers=headers)
-            assert answer[0] == status, (headers, method, answer[0])
-            assert method == "GET" or answer[2] == b"", "the answer to HEAD has no body"
+            response = wire.request(method, f"/{bucket}/guarded", headers=headers)
+            assert response[0] == status, (headers, method, response[0])
+            assert method == "GET" or response[2] == b"", "the answer to HEAD has no body"
     expect(wire.request("DELETE", f"/{bucket}/none", headers={"if-match": "*"}), 404, "NoSuchKey")
     expect(wire.request("DELETE", f"/{bucket}/none", headers={"if-match": etag}), 404, "NoSuchKey")
     expect(wire.request("DELETE", f"/{bucket}/none"), 204)

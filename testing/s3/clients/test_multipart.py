@@ -21,13 +21,13 @@ def put_part(s3, bucket, key, upload, number, body, **kwargs):
 
 
 def test_large_file_is_transferred_in_parts(s3, bucket):
-    with tempfile.TemporaryDirectory() as place:
-        sent, back = os.path.join(place, "sent"), os.path.join(place, "back")
+    with tempfile.TemporaryDirectory() as directory:
+        sent, downloaded = os.path.join(directory, "sent"), os.path.join(directory, "back")
         with open(sent, "wb") as file:
             file.write(random.Random(64).randbytes(64 << 20))
         s3.upload_file(sent, bucket, "large/file", ExtraArgs={"ContentType": "text/x-large", "Metadata": {"a": "b"}})
-        s3.download_file(bucket, "large/file", back)
-        assert filecmp.cmp(sent, back, shallow=False)
+        s3.download_file(bucket, "large/file", downloaded)
+        assert filecmp.cmp(sent, downloaded, shallow=False)
     head = s3.head_object(Bucket=bucket, Key="large/file")
     assert head["ETag"].endswith('-8"') and head["ContentLength"] == 64 << 20, head
     assert (head["ContentType"], head["Metadata"]) == ("text/x-large", {"a": "b"})
@@ -97,16 +97,16 @@ def test_invalid_parts_and_uploads_are_refused(s3, bucket):
 
 def test_uploads_are_listed_in_order(s3, bucket):
     names = ["u/a", "u/a", "u/b/1", "u/b/2", "u/c", "v"]
-    begun = [(name, begin_upload(s3, bucket, name)) for name in names]
+    uploads = [(name, begin_upload(s3, bucket, name)) for name in names]
     listed = s3.list_multipart_uploads(Bucket=bucket, Prefix="u/")
-    assert [(item["Key"], item["UploadId"]) for item in listed["Uploads"]] == begun[:-1], listed
+    assert [(item["Key"], item["UploadId"]) for item in listed["Uploads"]] == uploads[:-1], listed
     assert listed["Uploads"][0]["Initiator"]["ID"] == listed["Uploads"][0]["Owner"]["ID"]
-    rolled = s3.list_multipart_uploads(Bucket=bucket, Prefix="u/", Delimiter="/")
-    assert [prefix["Prefix"] for prefix in rolled["CommonPrefixes"]] == ["u/b/"]
-    assert [item["Key"] for item in rolled["Uploads"]] == ["u/a", "u/a", "u/c"]
+    grouped = s3.list_multipart_uploads(Bucket=bucket, Prefix="u/", Delimiter="/")
+    assert [prefix["Prefix"] for prefix in grouped["CommonPrefixes"]] == ["u/b/"]
+    assert [item["Key"] for item in grouped["Uploads"]] == ["u/a", "u/a", "u/c"]
     pages = s3.get_paginator("list_multipart_uploads").paginate(Bucket=bucket, PaginationConfig={"PageSize": 1})
-    assert [item["UploadId"] for page in pages for item in page.get("Uploads", [])] == [upload for _, upload in begun]
-    for name, upload in begun:
+    assert [item["UploadId"] for page in pages for item in page.get("Uploads", [])] == [upload for _, upload in uploads]
+    for name, upload in uploads:
         s3.abort_multipart_upload(Bucket=bucket, Key=name, UploadId=upload)
     assert not s3.list_multipart_uploads(Bucket=bucket).get("Uploads")
 
@@ -133,11 +133,11 @@ def test_object_checksum_combines_part_checksums(s3, bucket):
             sums = {"CRC32": lambda raw: zlib.crc32(raw).to_bytes(4, "big"), "SHA1": lambda raw: hashlib.sha1(raw).digest(),
                     "SHA256": lambda raw: hashlib.sha256(raw).digest()}
             assert value == base64.b64encode(sums[algorithm](raw)).decode() + "-2", value
-        told = s3.get_object_attributes(Bucket=bucket, Key=key, ObjectAttributes=["ETag", "Checksum", "ObjectParts", "ObjectSize"])
-        assert told["ObjectSize"] == (5 << 20) + 777 and told["Checksum"][field] == value
-        assert told["ObjectParts"]["TotalPartsCount"] == 2
-        assert not told["ObjectParts"]["IsTruncated"]
-        assert [part[field] for part in told["ObjectParts"]["Parts"]] == [part[field] for part in parts]
+        attributes = s3.get_object_attributes(Bucket=bucket, Key=key, ObjectAttributes=["ETag", "Checksum", "ObjectParts", "ObjectSize"])
+        assert attributes["ObjectSize"] == (5 << 20) + 777 and attributes["Checksum"][field] == value
+        assert attributes["ObjectParts"]["TotalPartsCount"] == 2
+        assert not attributes["ObjectParts"]["IsTruncated"]
+        assert [part[field] for part in attributes["ObjectParts"]["Parts"]] == [part[field] for part in parts]
         head = s3.head_object(Bucket=bucket, Key=key, PartNumber=2, ChecksumMode="ENABLED")
         assert (head[field], head["ChecksumType"], head["PartsCount"]) == (parts[1][field], kind, 2), head
     upload = begin_upload(s3, bucket, "sums/mixed", ChecksumAlgorithm="SHA256")

@@ -58,9 +58,9 @@ def test_key_may_have_empty_and_dot_components(s3, bucket):
     part = s3.upload_part(Bucket=bucket, Key="odd//parts", UploadId=upload, PartNumber=1, Body=b"part")["ETag"]
     s3.complete_multipart_upload(Bucket=bucket, Key="odd//parts", UploadId=upload,
                                  MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": part}]})
-    made = [*names, "odd/./copy", "odd//parts"]
-    gone = s3.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": name} for name in made]})
-    assert len(gone["Deleted"]) == len(made) and keys(s3, bucket, Prefix="odd/") == keys(s3, bucket, Prefix="/") == []
+    created = [*names, "odd/./copy", "odd//parts"]
+    deleted = s3.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": name} for name in created]})
+    assert len(deleted["Deleted"]) == len(created) and keys(s3, bucket, Prefix="odd/") == keys(s3, bucket, Prefix="/") == []
 
 
 def test_control_characters_in_keys_are_escaped(s3, wire, bucket):
@@ -70,14 +70,14 @@ def test_control_characters_in_keys_are_escaped(s3, wire, bucket):
         s3.put_object(Bucket=bucket, Key=key, Body=b"1")
     assert {item["Key"] for item in s3.list_objects_v2(Bucket=bucket, Prefix="odd/")["Contents"]} == set(odd)
     for kind in ["", "&list-type=2", "&versions="]:
-        status, _, told = wire.request("GET", f"/{bucket}?prefix=odd%2F{kind}")
-        assert status == 200 and all(f"<Key>{shown}</Key>" in told.decode() for shown in odd.values()), (kind, told)
-    status, _, told = wire.request("POST", f"/{bucket}/odd/%01?uploads=")
-    assert status == 200 and b"<Key>odd/&#x1;</Key>" in told, told
+        status, _, body = wire.request("GET", f"/{bucket}?prefix=odd%2F{kind}")
+        assert status == 200 and all(f"<Key>{escaped}</Key>" in body.decode() for escaped in odd.values()), (kind, body)
+    status, _, body = wire.request("POST", f"/{bucket}/odd/%01?uploads=")
+    assert status == 200 and b"<Key>odd/&#x1;</Key>" in body, body
     expect(wire.request("GET", f"/{bucket}/odd/%02"), 404, "NoSuchKey")
     # No reader of XML is so strict with what it is sent.
     sent = [key.replace("&", "&amp;").replace("<", "&lt;").replace("\r", "&#13;") for key in odd]
     document = f"<Delete>{''.join(f'<Object><Key>{key}</Key></Object>' for key in sent)}</Delete>".encode()
-    status, _, told = wire.request("POST", f"/{bucket}?delete=", document, {"content-md5": content_md5(document)})
-    assert status == 200 and all(f"<Deleted><Key>{shown}</Key>" in told.decode() for shown in odd.values()), told
+    status, _, body = wire.request("POST", f"/{bucket}?delete=", document, {"content-md5": content_md5(document)})
+    assert status == 200 and all(f"<Deleted><Key>{escaped}</Key>" in body.decode() for escaped in odd.values()), body
     assert s3.list_objects_v2(Bucket=bucket, Prefix="odd/")["KeyCount"] == 0

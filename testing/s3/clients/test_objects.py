@@ -110,43 +110,43 @@ def test_copy_matches_its_source(cluster, s3, bucket):
         got = s3.get_object(Bucket=other, Key="deep/copy")
         assert (got["Body"].read(), got["Metadata"], got["TagCount"]) == (body, {"c": "d"}, 2)
         assert got["ContentType"] == "binary/octet-stream"
-    here = {"Bucket": bucket, "Key": "copy/5 +x"}
-    refused(400, "InvalidRequest", s3.copy_object, CopySource=here, **here)
-    s3.copy_object(CopySource=here, MetadataDirective="REPLACE", Metadata={"e": "f"}, **here)
-    assert s3.head_object(**here)["Metadata"] == {"e": "f"}
-    etag = s3.head_object(**here)["ETag"]
-    to = {"Bucket": other, "Key": "to", "CopySource": here}
+    location = {"Bucket": bucket, "Key": "copy/5 +x"}
+    refused(400, "InvalidRequest", s3.copy_object, CopySource=location, **location)
+    s3.copy_object(CopySource=location, MetadataDirective="REPLACE", Metadata={"e": "f"}, **location)
+    assert s3.head_object(**location)["Metadata"] == {"e": "f"}
+    etag = s3.head_object(**location)["ETag"]
+    to = {"Bucket": other, "Key": "to", "CopySource": location}
     refused(412, "PreconditionFailed", s3.copy_object, CopySourceIfMatch='"other"', **to)
     refused(412, "PreconditionFailed", s3.copy_object, CopySourceIfNoneMatch=etag, **to)
     s3.copy_object(CopySourceIfMatch=etag, **to)
     refused(412, "PreconditionFailed", s3.copy_object, IfNoneMatch="*", **to)
     refused(404, "NoSuchKey", s3.copy_object, Bucket=other, Key="to", CopySource={"Bucket": bucket, "Key": "copy/none"})
     refused(404, "NoSuchBucket", s3.copy_object, Bucket=other, Key="to", CopySource={"Bucket": "no-such-bucket-here", "Key": "k"})
-    refused(404, "NoSuchBucket", s3.copy_object, Bucket="no-such-bucket-here", Key="to", CopySource=here)
+    refused(404, "NoSuchBucket", s3.copy_object, Bucket="no-such-bucket-here", Key="to", CopySource=location)
     body = random.Random(1).randbytes(6 << 20)
     s3.put_object(Bucket=bucket, Key="copy/range", Body=body)
     # Of its own accord boto3 asks for a checksum, for which the bytes have to be read.
     plain = cluster.client(request_checksum_calculation="when_required")
-    for by, algorithm in [(plain, {}), (s3, {"ChecksumAlgorithm": "CRC32"})]:
-        upload = by.create_multipart_upload(Bucket=other, Key="ranges", **algorithm)["UploadId"]
+    for client, algorithm in [(plain, {}), (s3, {"ChecksumAlgorithm": "CRC32"})]:
+        upload = client.create_multipart_upload(Bucket=other, Key="ranges", **algorithm)["UploadId"]
         parts = []
         for number, origin, span in [(1, "copy/range", {"CopySourceRange": "bytes=1-5242880"}), (3, "copy/5 +x", {})]:
             done = s3.upload_part_copy(Bucket=other, Key="ranges", UploadId=upload, PartNumber=number,
                                        CopySource={"Bucket": bucket, "Key": origin}, **span)
             parts.append({"PartNumber": number, "ETag": done["CopyPartResult"]["ETag"]})
-        for asked, error in [("bytes=0-6291456", (416, "InvalidRange")), ("bytes=5-", (400, "InvalidArgument")), ("0-5", (400, "InvalidArgument"))]:
+        for byte_range, error in [("bytes=0-6291456", (416, "InvalidRange")), ("bytes=5-", (400, "InvalidArgument")), ("0-5", (400, "InvalidArgument"))]:
             refused(*error, s3.upload_part_copy, Bucket=other, Key="ranges", UploadId=upload, PartNumber=9,
-                    CopySource={"Bucket": bucket, "Key": "copy/range"}, CopySourceRange=asked)
+                    CopySource={"Bucket": bucket, "Key": "copy/range"}, CopySourceRange=byte_range)
         s3.complete_multipart_upload(Bucket=other, Key="ranges", UploadId=upload, MultipartUpload={"Parts": parts})
         assert s3.get_object(Bucket=other, Key="ranges")["Body"].read() == body[1:5242881] + random.Random(5).randbytes(5)
         if algorithm:
             head = s3.head_object(Bucket=other, Key="ranges", ChecksumMode="ENABLED")
             assert head["ChecksumCRC32"].endswith("-2"), head
-    begun = s3.create_multipart_upload(Bucket=other, Key="left")["UploadId"]
+    pending_upload = s3.create_multipart_upload(Bucket=other, Key="left")["UploadId"]
     for key in ["deep/copy", "to", "ranges"]:
         s3.delete_object(Bucket=other, Key=key)
     s3.delete_bucket(Bucket=other)
-    refused(404, "NoSuchBucket", s3.list_parts, Bucket=other, Key="left", UploadId=begun)
+    refused(404, "NoSuchBucket", s3.list_parts, Bucket=other, Key="left", UploadId=pending_upload)
 
 
 def test_tags_are_stored_and_validated(s3, bucket):
@@ -167,10 +167,10 @@ def test_tags_are_stored_and_validated(s3, bucket):
     refused(404, "NoSuchKey", s3.get_object_tagging, Bucket=bucket, Key="untagged")
     refused(404, "NoSuchKey", s3.put_object_tagging, Bucket=bucket, Key="untagged", Tagging={"TagSet": new})
     refused(404, "NoSuchTagSet", s3.get_bucket_tagging, Bucket=bucket)
-    of_bucket = [{"Key": f"k{at}", "Value": str(at)} for at in range(50)]
-    s3.put_bucket_tagging(Bucket=bucket, Tagging={"TagSet": of_bucket})
-    assert s3.get_bucket_tagging(Bucket=bucket)["TagSet"] == sorted(of_bucket, key=lambda tag: tag["Key"])
-    refused(400, "InvalidTag", s3.put_bucket_tagging, Bucket=bucket, Tagging={"TagSet": of_bucket + [{"Key": "x", "Value": ""}]})
+    bucket_tags = [{"Key": f"k{at}", "Value": str(at)} for at in range(50)]
+    s3.put_bucket_tagging(Bucket=bucket, Tagging={"TagSet": bucket_tags})
+    assert s3.get_bucket_tagging(Bucket=bucket)["TagSet"] == sorted(bucket_tags, key=lambda tag: tag["Key"])
+    refused(400, "InvalidTag", s3.put_bucket_tagging, Bucket=bucket, Tagging={"TagSet": bucket_tags + [{"Key": "x", "Value": ""}]})
     s3.delete_bucket_tagging(Bucket=bucket)
     refused(404, "NoSuchTagSet", s3.get_bucket_tagging, Bucket=bucket)
 

@@ -186,13 +186,13 @@ def test_slow_body_is_aborted(s3, gateway, bucket, start_limited):
 def test_stalled_document_returns_request_timeout(bucket, start_limited):
     # boto3 presigns no operation with a document.
     with start_limited(body_patience="2s").begin_put(100, "delete_bucket_tagging", start="<", Bucket=bucket) as stalled:
-        answer = stalled.makefile("rb").read()
-    assert answer.startswith(b"HTTP/1.1 400") and b"RequestTimeout" in answer, answer
+        response = stalled.makefile("rb").read()
+    assert response.startswith(b"HTTP/1.1 400") and b"RequestTimeout" in response, response
 
 
 def test_disconnected_upload_leaves_no_object(s3, gateway, bucket):
-    with gateway.begin_put(60_000_000, Bucket=bucket, Key="gone") as gone:
-        gone.sendall(random.Random(2).randbytes(20_000_000))
+    with gateway.begin_put(60_000_000, Bucket=bucket, Key="gone") as connection:
+        connection.sendall(random.Random(2).randbytes(20_000_000))
     gateway.wait_for_access(rf'^\S+ {bucket} .* REST\.PUT\.OBJECT gone ".*" 4\d\d ')
     assert_absent(s3, bucket, "gone")
 

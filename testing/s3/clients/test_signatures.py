@@ -47,8 +47,8 @@ def test_urls_and_forms_accept_both_signature_versions(cluster, s3, bucket):
     for version in [None, "s3v4"]:
         signer = cluster.client(signature_version=version)
         wrong = cluster.client(key=(cluster.key[0], "wrong"), signature_version=version)
-        url = lambda method, signer=signer, lifetime=3600, **more: signer.generate_presigned_url(
-            method, Params={"Bucket": bucket, "Key": key, **more}, ExpiresIn=lifetime)
+        url = lambda method, signer=signer, lifetime=3600, **extra: signer.generate_presigned_url(
+            method, Params={"Bucket": bucket, "Key": key, **extra}, ExpiresIn=lifetime)
         assert ("X-Amz-Signature" in url("get_object")) == bool(version)
         upload = url("put_object", ContentType="text/plain")
         assert status("PUT", upload, **kind) == 200
@@ -61,8 +61,8 @@ def test_urls_and_forms_accept_both_signature_versions(cluster, s3, bucket):
         assert status("HEAD", url("head_object")) == 200 and status("GET", url("get_object", wrong)) == 403
         assert status("PUT", url("get_object")) == 403 and status("GET", url("get_object", lifetime=-60)) in (400, 403)
         assert status("GET", url("get_object", lifetime=8 * 86400)) in (400, 403)
-        for more in ["&x-id=GetObjectAcl", "&acl", "&attributes"]:
-            assert status("GET", url("get_object") + more) == 403, more
+        for extra in ["&x-id=GetObjectAcl", "&acl", "&attributes"]:
+            assert status("GET", url("get_object") + extra) == 403, extra
         assert status("PUT", upload, **kind, **{"x-amz-copy-source": f"{bucket}/{key}"}) == 403
         form = signer.generate_presigned_post(bucket, "by-a-form")
         assert ("x-amz-signature" in form["fields"]) == bool(version)
@@ -159,17 +159,17 @@ def test_every_operation_needs_valid_credentials(s3, wire, bucket):
         method, target = operation.http["method"], operation.http["requestUri"]
         target, headers = target.replace("{Bucket}", bucket).replace("{Key+}", "guarded"), {}
         for name in operation.input_shape.required_members:
-            place = operation.input_shape.members[name].serialization
-            if place.get("location") == "querystring":
-                target += f"{'&' if '?' in target else '?'}{place['name']}=1"
-            elif place.get("location") == "header":
-                headers[place["name"]] = f"{bucket}/guarded"
-        answers = {kind: wire.request(method, target, headers=headers, signer=signer) for kind, signer in signers.items()}
+            serialization = operation.input_shape.members[name].serialization
+            if serialization.get("location") == "querystring":
+                target += f"{'&' if '?' in target else '?'}{serialization['name']}=1"
+            elif serialization.get("location") == "header":
+                headers[serialization["name"]] = f"{bucket}/guarded"
+        responses = {kind: wire.request(method, target, headers=headers, signer=signer) for kind, signer in signers.items()}
         body = documents.get(operation.name, b"")
         digest = base64.b64encode(hashlib.md5(body).digest()).decode()
-        answers["no"] = wire.send(method, target, headers | {"host": wire.host, "content-length": str(len(body)), "content-md5": digest}, body)
+        responses["no"] = wire.send(method, target, headers | {"host": wire.host, "content-length": str(len(body)), "content-md5": digest}, body)
         if operation.name == "DeleteObjects":
-            assert b"<Code>AccessDenied</Code>" in answers.pop("no")[2], "each key has an answer of its own"
-        for kind, (status, _, body) in answers.items():
+            assert b"<Code>AccessDenied</Code>" in responses.pop("no")[2], "each key has an answer of its own"
+        for kind, (status, _, body) in responses.items():
             assert status in (403, 501), f"{operation.name} with {kind} credentials: {status} {body[:200]}"
     assert s3.get_object(Bucket=bucket, Key="guarded")["Body"].read() == b"as it was"

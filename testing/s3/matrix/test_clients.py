@@ -60,9 +60,9 @@ def test_boto3(s3, bucket):
     assert head["ETag"].strip('"').endswith("-4"), head["ETag"]
     s3.copy({"Bucket": bucket, "Key": "boto3/large"}, bucket, "boto3/copied", Config=parts)
     for name in ["large", "copied"]:
-        back = io.BytesIO()
-        s3.download_fileobj(bucket, f"boto3/{name}", back)
-        assert back.getvalue() == LARGE, name
+        downloaded = io.BytesIO()
+        s3.download_fileobj(bucket, f"boto3/{name}", downloaded)
+        assert downloaded.getvalue() == LARGE, name
         s3.delete_object(Bucket=bucket, Key=f"boto3/{name}")
 
 
@@ -87,13 +87,13 @@ def test_s3cmd(gateway, bucket, tmp_path):
     base = [sys.executable, shutil.which("s3cmd", path=os.path.dirname(sys.executable)), "--host", gateway.host, "--host-bucket", gateway.host,
             "--access_key", gateway.key, "--secret_key", gateway.secret, *(["--ssl", "--ca-certs", gateway.ca] if gateway.ca else ["--no-ssl"]),
             "--config", "/dev/null", "--region", "us-east-1", "--multipart-chunk-size-mb", "5", "--no-progress"]
-    source, back = tree(f"{tmp_path}/tree"), f"{tmp_path}/back"
-    os.mkdir(back)
+    source, downloaded = tree(f"{tmp_path}/tree"), f"{tmp_path}/back"
+    os.mkdir(downloaded)
     run(*base, "sync", f"{source}/", f"s3://{bucket}/s3cmd/")
     listed = run(*base, "ls", "-r", f"s3://{bucket}/s3cmd/").decode()
     assert "s3cmd/deep/c d+e" in listed and len(listed.splitlines()) == 5, listed
-    run(*base, "sync", f"s3://{bucket}/s3cmd/", f"{back}/")
-    same_trees(source, back)
+    run(*base, "sync", f"s3://{bucket}/s3cmd/", f"{downloaded}/")
+    same_trees(source, downloaded)
     run(*base, "del", "-r", "-f", f"s3://{bucket}/s3cmd/")
     assert run(*base, "ls", "-r", f"s3://{bucket}/s3cmd/") == b""
 
@@ -103,7 +103,7 @@ def test_rclone(gateway, bucket, tmp_path):
     flags = ["--config", "/dev/null", "--s3-provider", "Other", "--s3-endpoint", gateway.url, "--s3-access-key-id", gateway.key,
              "--s3-secret-access-key", gateway.secret, "--s3-upload-cutoff", "5M", "--s3-chunk-size", "5M", "--retries", "1",
              "--low-level-retries", "1", *(["--ca-cert", gateway.ca] if gateway.ca else [])]
-    source, back = tree(f"{tmp_path}/tree"), f"{tmp_path}/back"
+    source, downloaded = tree(f"{tmp_path}/tree"), f"{tmp_path}/back"
     # Where this is set, its SDK refuses to begin.
     environment = {name: value for name, value in os.environ.items() if name != "AWS_CA_BUNDLE"}
 
@@ -112,8 +112,8 @@ def test_rclone(gateway, bucket, tmp_path):
 
     rclone("sync", source, f":s3:{bucket}/rclone")
     rclone("check", "--download", source, f":s3:{bucket}/rclone")
-    rclone("copy", f":s3:{bucket}/rclone", back)
-    same_trees(source, back)
+    rclone("copy", f":s3:{bucket}/rclone", downloaded)
+    same_trees(source, downloaded)
     rclone("purge", f":s3:{bucket}/rclone")
     assert rclone("lsf", "-R", f":s3:{bucket}", "--include", "/rclone/**") == b""
 
@@ -130,7 +130,7 @@ def test_rclone(gateway, bucket, tmp_path):
 
 def test_restic(s3, gateway, bucket, tmp_path):
     restic = program("restic")
-    source, back = tree(f"{tmp_path}/tree"), f"{tmp_path}/back"
+    source, downloaded = tree(f"{tmp_path}/tree"), f"{tmp_path}/back"
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
     environment = {**os.environ, "RESTIC_PASSWORD": "x", "RESTIC_REPOSITORY": f"s3:{gateway.url}/{bucket}/restic",
                    "RESTIC_CACHE_DIR": f"{tmp_path}/cache"}
@@ -140,8 +140,8 @@ def test_restic(s3, gateway, bucket, tmp_path):
     pathlib.Path(source, "a.txt").write_bytes(b"changed")
     run(*restic, "backup", ".", env=environment, cwd=source)
     run(*restic, "check", "--read-data", env=environment)
-    run(*restic, "restore", "latest", "--target", back, env=environment)
-    same_trees(source, back)
+    run(*restic, "restore", "latest", "--target", downloaded, env=environment)
+    same_trees(source, downloaded)
     run(*restic, "forget", "--keep-last", "1", "--prune", env=environment)
     run(*restic, "check", env=environment)
     history = s3.list_object_versions(Bucket=bucket)
@@ -211,9 +211,9 @@ def test_polars(gateway, bucket):
     polars = pytest.importorskip("polars")
     frame = polars.DataFrame({"n": range(200_000), "half": [at / 2 for at in range(200_000)]})
     frame.write_parquet(f"s3://{bucket}/polars/frame.parquet", storage_options=storage_options(gateway))
-    back = polars.scan_parquet(f"s3://{bucket}/polars/*.parquet", storage_options=storage_options(gateway))
-    assert back.collect().equals(frame)
-    assert back.select(polars.col("n").sum()).collect().item() == sum(range(200_000))
+    downloaded = polars.scan_parquet(f"s3://{bucket}/polars/*.parquet", storage_options=storage_options(gateway))
+    assert downloaded.collect().equals(frame)
+    assert downloaded.select(polars.col("n").sum()).collect().item() == sum(range(200_000))
 
 
 def test_obstore(gateway, bucket):
