@@ -14,6 +14,13 @@ pub struct WriteOrigin {
     pub session: Option<SessionId>,
 }
 
+impl WriteOrigin {
+    /// Returns the origin of a change that depends on no lock.
+    pub const fn unlocked(clear_suid: bool) -> Self {
+        Self { clear_suid, session: None }
+    }
+}
+
 /// The user on whose behalf an open file is accessed. The default is the client's own user.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Actor(Option<Arc<User>>);

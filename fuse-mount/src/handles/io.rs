@@ -133,7 +133,7 @@ impl FileTable {
         if flags.truncate() {
             if let Some(file) = self.buffered_file(inode) {
                 file.write_as(actor.clone());
-                return Ok((file.truncate(0, clear_suid).await?, None));
+                return Ok((file.truncate(0, WriteOrigin::unlocked(clear_suid)).await?, None));
             }
             let attributes =
                 client.truncate(inode, 0, ContentOptions { clear_suid, ..ContentOptions::default() }).await?;
@@ -171,7 +171,7 @@ impl FileTable {
             match self.buffered_file(attributes.inode) {
                 Some(file) => {
                     file.write_as(actor.clone());
-                    attributes = file.truncate(0, clear_suid).await?;
+                    attributes = file.truncate(0, WriteOrigin::unlocked(clear_suid)).await?;
                 }
                 None if attributes.length.get() > 0 => {
                     let options = ContentOptions { clear_suid, ..ContentOptions::default() };
@@ -242,6 +242,12 @@ impl FileTable {
         Ok(u32::try_from(data.len()).expect("the kernel writes at most MAX_WRITE"))
     }
 
+    /// Returns the origin of a change through a handle. Fails with `EIO` if the handle has lost a lock.
+    pub(crate) async fn write_origin(&self, handle: FileHandle, clear_suid: bool) -> Result<WriteOrigin, FuseError> {
+        let inode = self.handle(handle)?.file.inode;
+        Ok(WriteOrigin { clear_suid, session: self.locks.check(inode, handle.0).await? })
+    }
+
     /// Buffers the data of a write, or stores it if it may not wait in memory.
     async fn accept_write(
         &self,
@@ -251,7 +257,13 @@ impl FileTable {
         context: WriteContext,
     ) -> Result<(), FuseError> {
         let open_file = self.handle(handle)?;
-        let session = self.locks.check(open_file.file.inode, handle.0).await?;
+        let session = if context.from_pages {
+            // Any lock on the file may be that of the program that changed the pages. Waiting for a confirmation could
+            // lose them in an outage; the cluster checks the session at the commit.
+            self.locks.session(open_file.file.inode, None)?
+        } else {
+            self.locks.check(open_file.file.inode, handle.0).await?
+        };
         let origin = WriteOrigin { clear_suid: context.clear_suid, session };
         let is_append = context.flags.append() && !context.from_pages;
         let may_buffer = self
@@ -400,15 +412,16 @@ impl FileTable {
     ) -> Result<(), FuseError> {
         let file = &self.handle(handle)?.file;
         let end = offset.checked_add(length).filter(|_| length > 0).ok_or(Errno::EINVAL)?;
+        let origin = self.write_origin(handle, clear_suid).await?;
         let keep_size = mode & libc::FALLOC_FL_KEEP_SIZE != 0;
         match mode & !libc::FALLOC_FL_KEEP_SIZE {
             0 => {}
-            libc::FALLOC_FL_PUNCH_HOLE if keep_size => return Ok(file.punch(offset, length, clear_suid).await?),
-            libc::FALLOC_FL_ZERO_RANGE => file.punch(offset, length, clear_suid).await?,
+            libc::FALLOC_FL_PUNCH_HOLE if keep_size => return Ok(file.punch(offset, length, origin).await?),
+            libc::FALLOC_FL_ZERO_RANGE => file.punch(offset, length, origin).await?,
             _ => return Err(Errno::EOPNOTSUPP.into()),
         }
         // The call counts as a modification even if the file does not grow.
-        Ok(file.extend(if keep_size { 0 } else { end }, clear_suid).await?)
+        Ok(file.extend(if keep_size { 0 } else { end }, origin).await?)
     }
 
     /// Implements `SEEK_DATA` and `SEEK_HOLE` of lseek(2).
@@ -461,7 +474,9 @@ impl FileTable {
             let context = WriteContext { flags: HandleFlags(0), from_pages: false, clear_suid };
             return self.write(to_handle, to_offset, &data, context).await;
         }
-        target.file.clone_from(&source.file, (offset, length), to_offset, clear_suid).await?;
+        self.locks.check(source.file.inode, from_handle.0).await?;
+        let origin = self.write_origin(to_handle, clear_suid).await?;
+        target.file.clone_from(&source.file, (offset, length), to_offset, origin).await?;
         Ok(byte_count)
     }
 }

@@ -111,33 +111,40 @@ impl LockManager {
         self.state.lock()
     }
 
-    fn is_confirmed(&self, state: &LocalLocks, session: SessionId) -> bool {
-        state
+    fn is_confirmed(&self, session: SessionId) -> bool {
+        self.lock()
             .confirmation_times
             .get(&session)
             .is_some_and(|confirmed_at| time_since_boot().saturating_sub(*confirmed_at) < self.confirmation_ttl)
     }
 
-    /// Returns the session under which a handle holds locks, if it does. Fails with `EIO` if they are lost.
+    /// Returns the session of the locks on a file, or only of those that were requested through `handle`. Fails with
+    /// `EIO` if one of them is known to be lost.
+    pub(crate) fn session(&self, inode: InodeId, handle: Option<u64>) -> Result<Option<SessionId>, FuseError> {
+        let state = self.lock();
+        let owners = state.files.get(&inode).into_iter().flat_map(HashMap::values);
+        let mut session = None;
+        for owner in owners.filter(|owner| !owner.ranges.0.is_empty()) {
+            if handle.is_some_and(|handle| !owner.handles.contains(&handle)) {
+                continue;
+            }
+            if owner.is_lost {
+                return Err(Errno::EIO.into());
+            }
+            session = session.or(owner.session);
+        }
+        Ok(session)
+    }
+
+    /// Returns the session under which a handle holds locks, if it does, and makes sure that it has not expired. Fails
+    /// with `EIO` if the locks are lost.
     pub(crate) async fn check(&self, inode: InodeId, handle: u64) -> Result<Option<SessionId>, FuseError> {
-        let session = {
-            let state = self.lock();
-            let owners = state.files.get(&inode).into_iter().flat_map(HashMap::values);
-            let mut session = None;
-            for owner in owners.filter(|owner| owner.handles.contains(&handle) && !owner.ranges.0.is_empty()) {
-                if owner.is_lost {
-                    return Err(Errno::EIO.into());
-                }
-                session = session.or(owner.session);
-            }
-            match session {
-                Some(session) if !self.is_confirmed(&state, session) => session,
-                session => return Ok(session),
-            }
-        };
-        // Boxed, so that the futures of reads and writes stay small.
-        Box::pin(self.confirm(session)).await?;
-        Ok(Some(session))
+        let session = self.session(inode, Some(handle))?;
+        if let Some(unconfirmed) = session.filter(|session| !self.is_confirmed(*session)) {
+            // Boxed, so that the futures of reads and writes stay small.
+            Box::pin(self.confirm(unconfirmed)).await?;
+        }
+        Ok(session)
     }
 
     async fn confirm(&self, session: SessionId) -> Result<(), FuseError> {

@@ -145,7 +145,7 @@ impl fuser::Filesystem for MountedFilesystem {
             _ => self.current_user(request),
         };
         let (uid, gid) = self.tree.ids.personal.map_or((uid, gid), |ids| ids.to_cluster((uid, gid)));
-        let change = SetattrRequest { mode, uid, gid, size, atime, mtime, clear_suid, has_handle: handle.is_some() };
+        let change = SetattrRequest { mode, uid, gid, size, atime, mtime, clear_suid, handle };
         let operation = user.run(move |tree, user| async move {
             tree.set_attributes(&user, inode, change).await.map_err(FuseError::stale_if_missing)
         });

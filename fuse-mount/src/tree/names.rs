@@ -7,8 +7,9 @@ use client::{
     AttrChange, Attributes, Client, ContentOptions, CreateOptions, HandleOptions, Kind, MkdirOptions, NewHandleFile,
     NodeOptions, User,
 };
-use fuser::{Errno, INodeNo, RenameFlags, Request, TimeOrNow};
+use fuser::{Errno, FileHandle, INodeNo, RenameFlags, Request, TimeOrNow};
 use types::{Code, InodeId, Name};
+use write_back::WriteOrigin;
 
 use crate::coherence::DentryKey;
 use crate::handles::files::FileTable;
@@ -35,8 +36,8 @@ pub(crate) struct SetattrRequest {
     pub(crate) mtime: Option<TimeOrNow>,
     /// Whether a change of the size clears setuid and setgid.
     pub(crate) clear_suid: bool,
-    /// Whether the request is made through an open file, as by ftruncate(2).
-    pub(crate) has_handle: bool,
+    /// The open file through which the request is made, as by ftruncate(2).
+    pub(crate) handle: Option<FileHandle>,
 }
 
 /// The mode and umask of a new inode. The umask applies only if the directory has no default access control list.
@@ -275,19 +276,23 @@ impl MountedTree {
         inode: INodeNo,
         request: SetattrRequest,
     ) -> Result<Attributes, FuseError> {
-        let SetattrRequest { mode, uid, gid, size, atime, mtime, clear_suid, has_handle } = request;
+        let SetattrRequest { mode, uid, gid, size, atime, mtime, clear_suid, handle } = request;
         let clear_suid = clear_suid || self.is_squashed(user);
         let inode_id = self.ids.to_inode(inode);
         let open_file = self.files.buffered_file(inode_id);
         let _change_guard = self.files.coherence.mark_changing(inode_id);
-        if size.is_some() && open_file.is_some() && (!has_handle || self.is_squashed(user)) {
+        if size.is_some() && open_file.is_some() && (handle.is_none() || self.is_squashed(user)) {
             self.check_access(user, inode_id, libc::W_OK).await?;
         }
+        let origin = match handle.filter(|_| size.is_some()) {
+            Some(handle) => self.files.write_origin(handle, clear_suid).await?,
+            None => WriteOrigin::unlocked(clear_suid),
+        };
         let mut truncated_attributes = None;
         match (size, &open_file) {
             (Some(size), Some(file)) => {
                 file.write_as(self.users.actor(user));
-                file.truncate(size, clear_suid).await?;
+                file.truncate(size, origin).await?;
                 if clear_suid {
                     self.clear_foreign_setgid(user, inode_id).await?;
                 }

@@ -9,6 +9,7 @@ mod differential;
 mod directory_offsets;
 mod encrypted_files;
 mod executables;
+mod fencing;
 mod file_handles;
 mod free_space;
 mod groups;

@@ -1,5 +1,5 @@
 //! Operations on the extents of a file. To preserve the order of writes, each change is buffered or flushes dirty data
-//! first.
+//! first. Each takes a [`WriteOrigin`], so that the cluster refuses it if its writer has lost a lock.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -24,30 +24,30 @@ pub struct DataMap {
 
 impl BufferedFile {
     /// Sets the length. Truncating to zero works even while dirty data is blocked for lack of space.
-    pub async fn truncate(self: &Arc<Self>, length: u64, clear_suid: bool) -> Result<Attributes, Error> {
+    pub async fn truncate(self: &Arc<Self>, length: u64, origin: WriteOrigin) -> Result<Attributes, Error> {
         let truncate = |client: Client, options| async move { client.truncate(self.inode, length, options).await };
         if length > 0 || !self.lacks_space() {
-            return self.flush_and_apply(clear_suid, truncate).await;
+            return self.flush_and_apply(origin, truncate).await;
         }
         let emptied = async {
             self.discard().await?;
-            self.flush_and_apply(clear_suid, truncate).await
+            self.flush_and_apply(origin, truncate).await
         };
         emptied.await.inspect_err(|error| self.fail(&mut self.lock(), error, None))
     }
 
     /// Sets the length, unless the file is longer.
-    pub async fn extend(self: &Arc<Self>, length: u64, clear_suid: bool) -> Result<(), Error> {
+    pub async fn extend(self: &Arc<Self>, length: u64, origin: WriteOrigin) -> Result<(), Error> {
         self.flush().await?;
         // The cached length may miss appends by other clients, which must not be cut off.
         let current = self.writer(&self.context.client).lstat(self.inode).await?.length.get();
-        self.truncate(length.max(current), clear_suid).await.map(drop)
+        self.truncate(length.max(current), origin).await.map(drop)
     }
 
     /// Turns a range into a hole. The length does not change.
-    pub async fn punch(self: &Arc<Self>, offset: u64, length: u64, clear_suid: bool) -> Result<(), Error> {
+    pub async fn punch(self: &Arc<Self>, offset: u64, length: u64, origin: WriteOrigin) -> Result<(), Error> {
         let punch = |client: Client, options| async move { client.punch(self.inode, offset, length, options).await };
-        self.flush_and_apply(clear_suid, punch).await.map(drop)
+        self.flush_and_apply(origin, punch).await.map(drop)
     }
 
     /// Like [`Self::punch`], but buffered like a write.
@@ -60,7 +60,7 @@ impl BufferedFile {
             let client = self.writer(&self.context.uploader.client(origin.session));
             let length = range.end - range.start;
             let punch = |_, options| client.punch(self.inode, range.start, length, options);
-            return self.flush_and_apply(origin.clear_suid, punch).await.map(drop);
+            return self.flush_and_apply(origin, punch).await.map(drop);
         }
         let mut state = self.lock();
         let reserved = state.dirty.bytes() + HOLE_COST as u64;
@@ -79,13 +79,13 @@ impl BufferedFile {
         source: &Arc<Self>,
         range: (u64, u64),
         offset: u64,
-        clear_suid: bool,
+        origin: WriteOrigin,
     ) -> Result<(), Error> {
         source.flush().await?;
         let clone = |client: Client, options| async move {
             client.clone_range(source.inode, range, self.inode, offset, options).await
         };
-        self.flush_and_apply(clear_suid, clone).await.map(drop)
+        self.flush_and_apply(origin, clone).await.map(drop)
     }
 
     /// Returns one page of at most `limit` ranges that hold data, from `offset` on.
@@ -121,15 +121,18 @@ impl BufferedFile {
 
     async fn flush_and_apply<F: Future<Output = Result<Attributes, client::Error>>>(
         self: &Arc<Self>,
-        clear_suid: bool,
+        origin: WriteOrigin,
         request: impl FnOnce(Client, ContentOptions) -> F,
     ) -> Result<Attributes, Error> {
         self.flush().await?;
-        let options = ContentOptions { clear_suid, ..ContentOptions::default() };
-        let attributes = request(self.writer(&self.context.client), options).await?;
+        let options = ContentOptions { clear_suid: origin.clear_suid, ..ContentOptions::default() };
+        // Not the uploader's client, which has no timeout: the caller waits for this change.
+        let client = self.writer(&self.context.client);
+        let client = origin.session.map(|session| client.under_session(session)).unwrap_or(client);
+        let attributes = request(client, options).await?;
         self.lock().invalidate_block_map();
         // The interface updates sizes and times itself, but not a mode that lost setuid and setgid.
-        if clear_suid {
+        if origin.clear_suid {
             self.context.cache.invalidate_attributes(self.inode);
         }
         Ok(self.update_attributes(attributes))

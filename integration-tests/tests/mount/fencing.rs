@@ -1,0 +1,73 @@
+//! Descriptors whose locks are lost with the session of their mount.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+use integration_tests::{ClusterOptions, TestCluster, TestMount, until};
+use rustix::fs::{FallocateFlags, FlockOperation, copy_file_range, fallocate, flock};
+
+/// Longer than an inline file, so that `copy_file_range` shares blocks instead of writing.
+const SOURCE_LENGTH: usize = 1 << 20;
+
+async fn start() -> Result<(TestCluster, TestMount, TestMount)> {
+    let options = ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() };
+    let cluster = TestCluster::start(options.with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "6s")).await?;
+    let (first, second) = (TestMount::start(&cluster, &[])?, TestMount::start(&cluster, &[])?);
+    Ok((cluster, first, second))
+}
+
+fn open(path: &Path) -> io::Result<File> {
+    File::options().read(true).write(true).open(path)
+}
+
+fn create_locked(path: &Path) -> Result<File> {
+    fs::write(path, "old")?;
+    let file = open(path)?;
+    flock(&file, FlockOperation::LockExclusive)?;
+    Ok(file)
+}
+
+/// Waits until the session of the holder has expired, and returns the file with its lock.
+async fn take_lock(path: &Path) -> Result<File> {
+    let file = open(path)?;
+    until("the lock is free", async || Ok(flock(&file, FlockOperation::NonBlockingLockExclusive).is_ok())).await?;
+    Ok(file)
+}
+
+fn is_eio<T>(result: Result<T, impl Into<io::Error>>) -> bool {
+    result.is_err_and(|error| error.into().raw_os_error() == Some(libc::EIO))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn fenced_descriptor_changes_nothing() -> Result<()> {
+    if crate::skipped("fenced_descriptor_changes_nothing") {
+        return Ok(());
+    }
+    let (cluster, first, second) = start().await?;
+    fs::write(first.path().join("source"), vec![7; SOURCE_LENGTH])?;
+    let fenced = create_locked(&first.path().join("file"))?;
+    first.pause()?;
+    let holder = take_lock(&second.path().join("file")).await?;
+    holder.write_all_at(b"of the new holder", 0)?;
+    holder.sync_all()?;
+    first.resume()?;
+
+    for length in [0, 100] {
+        ensure!(is_eio(fenced.set_len(length)), "ftruncate to {length}");
+    }
+    let punch = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+    for mode in [FallocateFlags::empty(), FallocateFlags::ZERO_RANGE, punch] {
+        ensure!(is_eio(fallocate(&fenced, mode, 0, 100)), "fallocate with {mode:?}");
+    }
+    let source = open(&first.path().join("source"))?;
+    ensure!(is_eio(copy_file_range(&source, None, &fenced, None, SOURCE_LENGTH)), "copy_file_range");
+    drop((source, fenced, holder));
+    assert_eq!(cluster.ashlar(&["fs", "cat", "/file"])?, "of the new holder");
+
+    first.finish().await?;
+    second.finish().await?;
+    cluster.finish(&[]).await
+}
