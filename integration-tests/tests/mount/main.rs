@@ -1,5 +1,6 @@
 //! Tests of the FUSE mount through system calls. They share one binary to save link time.
 
+mod allocation;
 mod block_map;
 mod coherence;
 mod cold_lookups;

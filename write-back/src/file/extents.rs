@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use client::{Attributes, Client, ContentOptions, ExtentMap};
+use types::MAX_FILE;
 
 use super::BufferedFile;
 use super::admission::WriteRoute;
@@ -36,12 +37,18 @@ impl BufferedFile {
         emptied.await.inspect_err(|error| self.fail(&mut self.lock(), error, None))
     }
 
-    /// Sets the length, unless the file is longer.
+    /// Sets the length, unless the file has at least that length. In either case the file counts as modified.
+    ///
+    /// A file that is shorter is truncated to `length`, which cuts off what another client adds beyond it at the same moment.
     pub async fn extend(self: &Arc<Self>, length: u64, origin: WriteOrigin) -> Result<(), Error> {
         self.flush().await?;
         // The cached length may miss appends by other clients, which must not be cut off.
         let current = self.writer(&self.context.client).lstat(self.inode).await?.length.get();
-        self.truncate(length.max(current), origin).await.map(drop)
+        if current < length {
+            return self.truncate(length, origin).await.map(drop);
+        }
+        // An empty hole changes only the times and the privileges. Beyond the end, it does not count as a rewrite.
+        self.punch(MAX_FILE.get(), 0, origin).await
     }
 
     /// Turns a range into a hole. The length does not change.
