@@ -1,7 +1,8 @@
 //! Written data that the cluster has refused after write(2) had returned.
 //!
-//! A loss fails the next `fsync` of any file or directory, because a program may use that as a barrier for all earlier changes. It is also reported
-//! to the leader, where `admin doctor` finds it.
+//! A loss fails the next `fsync` of any file or directory, because a program may use that as a barrier for all earlier changes. The `fsync` of another
+//! file may be that of another program, so the loss is kept for the next `fsync` of its own file or of a directory. It is also reported to the
+//! leader, where `admin doctor` finds it.
 
 use std::collections::BTreeMap;
 
@@ -23,12 +24,19 @@ pub struct Losses(Mutex<LossRecord>);
 
 #[derive(Debug, Default)]
 struct LossRecord {
-    /// The losses that no `fsync` or `write` has reported yet.
-    unsynced: BTreeMap<InodeId, Cause>,
+    /// The losses that neither a call on their file nor the `fsync` of a directory has returned.
+    unreported: BTreeMap<InodeId, UnreportedLoss>,
     /// The number of losses not yet reported to the leader, by file or directory.
     unpublished: BTreeMap<InodeId, u64>,
     /// All losses since the engine was started.
     total: usize,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct UnreportedLoss {
+    cause: Cause,
+    /// Whether the `fsync` of another file has failed since.
+    has_failed_a_sync: bool,
 }
 
 impl LossRecord {
@@ -56,16 +64,16 @@ impl Losses {
         }
         let mut record = self.lock();
         record.total += 1;
-        if record.unsynced.len() < MAX_FILES {
-            record.unsynced.insert(inode, error.cause());
-        }
+        // Beyond the limit, the root stands for all further files. Only the `fsync` of a directory removes that entry.
+        let key = if record.unreported.len() < MAX_FILES { inode } else { InodeId::ROOT };
+        record.unreported.insert(key, UnreportedLoss { cause: error.cause(), has_failed_a_sync: false });
         record.add_unpublished(inode, 1);
     }
 
-    /// Clears the loss of a file after write(2) has returned the error.
+    /// Clears the loss of a file after write(2) has returned that loss.
     pub fn reported_to_writer(&self, inode: InodeId) {
         let mut record = self.lock();
-        record.unsynced.remove(&inode);
+        record.unreported.remove(&inode);
         record.unpublished.remove(&inode);
     }
 
@@ -76,7 +84,18 @@ impl Losses {
 
     /// Fails, once, if data was lost since the last barrier.
     pub fn barrier(&self) -> Result<(), Error> {
-        std::mem::take(&mut self.lock().unsynced).pop_first().map_or(Ok(()), |(_, cause)| Err(cause.into()))
+        std::mem::take(&mut self.lock().unreported).pop_first().map_or(Ok(()), |(_, loss)| Err(loss.cause.into()))
+    }
+
+    /// Like [`Self::barrier`], for the `fsync` of one file. It keeps the losses of other files.
+    pub fn file_barrier(&self, inode: InodeId) -> Result<(), Error> {
+        let mut record = self.lock();
+        let mut cause = record.unreported.remove(&inode).map(|loss| loss.cause);
+        for loss in record.unreported.values_mut().filter(|loss| !loss.has_failed_a_sync) {
+            loss.has_failed_a_sync = true;
+            cause.get_or_insert(loss.cause);
+        }
+        cause.map_or(Ok(()), |cause| Err(cause.into()))
     }
 
     /// Reports these losses and the losses of deferred changes to the leader. After a failure they are kept for the
@@ -118,5 +137,26 @@ mod tests {
         losses.reported_to_writer(inode);
         assert!(losses.barrier().is_ok() && losses.lock().unpublished.is_empty());
         assert_eq!(losses.total(), 2);
+    }
+
+    #[test]
+    fn sync_of_another_file_fails_once_and_keeps_the_loss() {
+        let [first, second, other] = [7, 8, 9].map(InodeId::new);
+        let losses = Losses::default();
+        losses.add(first, &Cause::TooLarge.into());
+        losses.add(second, &Cause::TooLarge.into());
+        let failed = [other, other, first, first].map(|inode| losses.file_barrier(inode).is_err());
+        assert_eq!(failed, [true, false, true, false]);
+        assert!(losses.barrier().is_err() && losses.file_barrier(second).is_ok());
+    }
+
+    #[test]
+    fn loss_beyond_the_limit_fails_a_barrier() {
+        let losses = Losses::default();
+        let inodes: Vec<InodeId> = (100..).take(MAX_FILES + 1).map(InodeId::new).collect();
+        inodes.iter().for_each(|inode| losses.add(*inode, &Cause::TooLarge.into()));
+        inodes[..MAX_FILES].iter().for_each(|inode| losses.reported_to_writer(*inode));
+        assert!(losses.file_barrier(inodes[MAX_FILES]).is_err());
+        assert!(losses.barrier().is_err() && losses.barrier().is_ok());
     }
 }

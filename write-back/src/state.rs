@@ -1,5 +1,6 @@
 //! The state of a buffered file: its dirty data, and the cached view of its stored content.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
@@ -80,6 +81,8 @@ pub(crate) struct FileState {
     pub(crate) block_map_version: u64,
     /// The first permanent failure to store data.
     pub(crate) failed: Option<Cause>,
+    /// The sessions that expired before data written under their locks was stored.
+    pub(crate) fenced_sessions: BTreeSet<SessionId>,
     /// The share of this file in the pinned memory of the budget.
     pub(crate) pinned_bytes: u64,
     /// Whether dirty data is dropped instead of stored, because the file is about to be emptied.
@@ -108,6 +111,7 @@ impl FileState {
             superseded_map: None,
             block_map_version: 0,
             failed: None,
+            fenced_sessions: BTreeSet::new(),
             pinned_bytes: 0,
             is_discarding: false,
             frozen_batches: 0,

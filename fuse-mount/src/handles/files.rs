@@ -19,6 +19,7 @@ use crate::handles::closed_files::ClosedFiles;
 use crate::handles::holds::{FileHold, HoldRegistry};
 use crate::handles::locks::LockManager;
 use crate::handles::open_ahead::OpenAhead;
+use crate::handles::write_sessions::WriteSessions;
 use crate::handles::writers::{LedgerEntry, WriterLedger};
 use crate::model::errno::FuseError;
 use crate::model::flags::HandleFlags;
@@ -48,6 +49,7 @@ pub(crate) struct OpenFileHandle {
     executes: bool,
     /// The directories whose quotas apply to writes through this handle.
     pub(crate) quota_directories: Vec<InodeId>,
+    pub(super) write_sessions: WriteSessions,
     /// The reference that keeps the file alive. Shared with the task that flushes dirty data after the handle is
     /// closed.
     pub(crate) hold: Arc<FileHold>,
@@ -264,6 +266,7 @@ impl FileTable {
             mappable,
             executes,
             quota_directories,
+            write_sessions: WriteSessions::default(),
             hold: Arc::new(hold),
             ledger_entry: writers.map(|writers| Arc::new(writers.record(inode, FileHandle(handle)))),
         });

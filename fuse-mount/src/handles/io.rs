@@ -10,7 +10,7 @@ use types::{Code, InodeId, MAX_FILE, Name};
 use write_back::{Actor, AttributeCache as _, WriteOrigin};
 
 use crate::coherence::CacheTicket;
-use crate::handles::files::FileTable;
+use crate::handles::files::{FileTable, OpenFileHandle};
 use crate::handles::holds::ReaderContent;
 use crate::handles::locks::LockCall;
 use crate::handles::registration::{HoldAccess, Registration};
@@ -236,10 +236,24 @@ impl FileTable {
             self.accept_write(handle, offset, data, context).await?;
         } else {
             self.admission.check_writable().await?;
-            let result = self.accept_write(handle, offset, data, context).await;
-            result.inspect_err(|_| self.write_back.losses().reported_to_writer(open_file.file.inode))?;
+            self.report_loss_to_writer(&open_file)?;
+            if let Err(error) = self.accept_write(handle, offset, data, context).await {
+                self.report_loss_to_writer(&open_file)?;
+                // The program now knows of its lost lock. The discard that follows must not fail a write under its next one.
+                if self.locks.session(open_file.file.inode, Some(handle.0)).is_err() {
+                    open_file.write_sessions.clear();
+                }
+                return Err(error);
+            }
         }
         Ok(u32::try_from(data.len()).expect("the kernel writes at most MAX_WRITE"))
+    }
+
+    /// Fails a write if earlier data of its handle was lost. The next barrier then does not report that loss again.
+    fn report_loss_to_writer(&self, open_file: &OpenFileHandle) -> Result<(), FuseError> {
+        let file = &open_file.file;
+        let result = file.check().map_err(FuseError::from).and(open_file.write_sessions.take_loss(file));
+        result.inspect_err(|_| self.write_back.losses().reported_to_writer(file.inode))
     }
 
     /// Returns the origin of a change through a handle. Fails with `EIO` if the handle has lost a lock.
@@ -279,6 +293,9 @@ impl FileTable {
         } else {
             open_file.file.write(offset, data, origin).await?;
         }
+        if let Some(session) = session {
+            open_file.write_sessions.record(session);
+        }
         if is_append && !open_file.direct {
             // The kernel has cached the data at its own end of the file, which may be stale.
             self.coherence.invalidate_pages(open_file.file.inode);
@@ -298,22 +315,26 @@ impl FileTable {
             open_file.file.wait_until_durable().await;
         }
         self.locks.descriptor_closed(open_file.file.inode, handle.0, owner.0).await;
-        flush_result
+        // The loss is kept, because this may be a child process that closes its copy of the descriptor and ignores the result.
+        flush_result.and(open_file.write_sessions.check(&open_file.file))
     }
 
     /// Makes the file durable, with all changes that were made before.
     pub(crate) async fn sync(&self, handle: FileHandle) -> Result<(), FuseError> {
-        let file = &self.handle(handle)?.file;
+        let open_file = self.handle(handle)?;
+        let file = &open_file.file;
         if self.writers.as_ref().is_some_and(|writers| writers.report_loss(file.inode, None)) {
             tracing::warn!(inode = %file.inode, "failing a sync: the previous mount may have lost writes to the file");
             return Err(Errno::EIO.into());
         }
         let flush_result = self.check_flush(handle, file.sync().await).await;
-        // The barrier's error takes precedence, because it is the cause of the other.
-        self.barrier(file.inode).await.and(flush_result)
+        let commit_result = self.client.sync_changes(file.inode).await.map_err(FuseError::from);
+        let barrier_result = self.write_back.losses().file_barrier(file.inode).map_err(FuseError::from);
+        // The errors of the barrier take precedence, because they are the cause of the others.
+        commit_result.and(barrier_result).and(flush_result).and(open_file.write_sessions.take_loss(file))
     }
 
-    /// Commits all deferred changes. Fails if anything was lost that no barrier has reported.
+    /// Syncs a directory: commits all deferred changes, and fails if anything was lost that has not been reported.
     pub(crate) async fn barrier(&self, inode: InodeId) -> Result<(), FuseError> {
         let commit_result = self.client.sync_changes(inode).await.map_err(FuseError::from);
         commit_result.and(self.write_back.losses().barrier().map_err(FuseError::from))

@@ -11,4 +11,5 @@ pub(crate) mod locks;
 mod open_ahead;
 pub(crate) mod registration;
 mod scan;
+mod write_sessions;
 pub(crate) mod writers;

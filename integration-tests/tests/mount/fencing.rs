@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
+use std::process::Command;
 
 use anyhow::{Result, ensure};
 use integration_tests::{ClusterOptions, TestCluster, TestMount, until};
@@ -69,5 +70,42 @@ async fn fenced_descriptor_changes_nothing() -> Result<()> {
 
     first.finish().await?;
     second.finish().await?;
+    cluster.finish(&[]).await
+}
+
+/// Closes a copy of a descriptor, and returns whether that failed with `EIO`. `File` ignores the result.
+fn close_fails(file: &File) -> Result<bool> {
+    let output = Command::new("python3").args(["-c", "import os; os.close(0)"]).stdin(file.try_clone()?).output()?;
+    Ok(String::from_utf8(output.stderr)?.contains("[Errno 5]"))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn discarded_data_fails_its_descriptor_after_the_unlock() -> Result<()> {
+    if crate::skipped("discarded_data_fails_its_descriptor_after_the_unlock") {
+        return Ok(());
+    }
+    let (cluster, first, mut second) = start().await?;
+    let bystander = File::create(second.path().join("file"))?;
+    let writer = create_locked(&second.path().join("file"))?;
+    writer.write_all_at(b"new", 0)?;
+    // The data waits in memory for a second. Only a machine that stalls for that long stores it before the pause.
+    second.pause()?;
+    drop(take_lock(&first.path().join("file")).await?);
+    second.resume()?;
+
+    flock(&writer, FlockOperation::Unlock)?;
+    let is_stored = cluster.ashlar(&["fs", "cat", "/file"])? == "new";
+    ensure!(is_stored || close_fails(&writer)?, "close");
+    ensure!(!close_fails(&bystander)?, "close of a descriptor that did not write");
+    let write_failed = is_eio(writer.write_at(b"new", 0));
+    ensure!(is_stored || write_failed, "write");
+    // The loss is reported, so the descriptor works again.
+    writer.write_all_at(b"end", 0)?;
+    writer.sync_all()?;
+    assert_eq!(cluster.ashlar(&["fs", "cat", "/file"])?, "end");
+
+    drop((writer, bystander));
+    ensure!(second.stop().await?.success() != write_failed, "the exit code shows whether data was lost");
+    first.finish().await?;
     cluster.finish(&[]).await
 }

@@ -238,7 +238,14 @@ impl BufferedFile {
 
     /// Clears a recorded failure. Call it when the file is opened and has no other handle: the former handles have received the error.
     pub fn clear_failure(&self) {
-        self.lock().failed = None;
+        let mut state = self.lock();
+        state.failed = None;
+        state.fenced_sessions.clear();
+    }
+
+    /// Returns whether data that was written under a lock of `session` has been discarded.
+    pub fn has_discarded(&self, session: SessionId) -> bool {
+        self.lock().fenced_sessions.contains(&session)
     }
 
     /// Adds a write to the dirty runs, for which the caller has reserved memory. Without an offset, it is placed at the known end.
@@ -323,7 +330,8 @@ impl BufferedFile {
         end
     }
 
-    fn check(&self) -> Result<(), Error> {
+    /// Fails if the file is failed (invariant 4).
+    pub fn check(&self) -> Result<(), Error> {
         self.lock().failed.map_or(Ok(()), |cause| Err(cause.into()))
     }
 
@@ -354,7 +362,8 @@ impl BufferedFile {
             return;
         }
         warn!(inode = %self.inode, %error, "written data could not be stored");
-        if session.is_some() && error.has_code(Code::SessionExpired) {
+        if let Some(session) = session.filter(|_| error.has_code(Code::SessionExpired)) {
+            state.fenced_sessions.insert(session);
             self.context.losses.add(self.inode, error);
         } else if state.failed.is_none() {
             state.failed = Some(error.cause());
