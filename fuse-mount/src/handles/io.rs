@@ -351,8 +351,8 @@ impl FileTable {
         self.locks.check(self.handle(handle)?.file.inode, handle.0).await.map(drop)
     }
 
-    /// Sets or releases a lock of fcntl(2) or flock(2). Dirty data is stored before a release, so that the next holder
-    /// reads it.
+    /// Sets or releases a lock of fcntl(2) or flock(2). Dirty data is made durable before a release or a
+    /// conversion, so that the next holder reads it.
     pub(crate) async fn lock(
         &self,
         inode: InodeId,
@@ -371,6 +371,14 @@ impl FileTable {
         }
         if !is_unlock && self.outage.is_declared() {
             return Err(Errno::EIO.into());
+        }
+        if !is_unlock
+            && self.locks.may_weaken(inode, &request)
+            && let Err(error) = self.handle(handle)?.file.make_durable().await
+            // Kept data fails the conversion, and the lock stays as it is. Lost data is reported by write, fsync and close.
+            && error.is_temporary()
+        {
+            return Err(error.into());
         }
         let file = self.buffered_file(inode);
         let had_locks = self.locks.holds_ranges(inode, request.owner);

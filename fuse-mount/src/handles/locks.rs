@@ -89,6 +89,10 @@ impl Ranges {
         self.0 = std::mem::take(&mut self.0).into_iter().flat_map(parts).collect();
     }
 
+    fn overlaps(&self, first: u64, last: u64) -> bool {
+        self.0.iter().any(|(from, to)| *from <= last && first <= *to)
+    }
+
     fn add(&mut self, first: u64, last: u64) {
         self.remove(first, last);
         self.0.push((first, last));
@@ -186,6 +190,17 @@ impl LockManager {
     /// Returns whether an owner may hold locks on a file.
     pub(crate) fn has_locks(&self, inode: InodeId, owner: u64) -> bool {
         self.lock().files.get(&inode).is_some_and(|owners| owners.contains_key(&owner))
+    }
+
+    /// Returns whether a request for a lock may let other owners in, because it replaces a lock that its owner holds.
+    pub(crate) fn may_weaken(&self, inode: InodeId, call: &LockCall) -> bool {
+        // A write lock of fcntl(2) only adds rights, but flock(2) releases a shared lock before it waits for an exclusive one.
+        let may_replace = call.kind == libc::F_RDLCK || call.is_for_whole_file();
+        may_replace
+            && self
+                .lock()
+                .owner(inode, call.owner)
+                .is_some_and(|owner| owner.ranges.overlaps(call.first, call.last_byte()))
     }
 
     /// Locks or unlocks. `cancelled` ends the wait for a lock. An unlock must run to completion.
@@ -488,6 +503,10 @@ impl LockCall {
         Ok(LockRequest { owner: self.owner, family, first, last, kind, pid: self.pid })
     }
 
+    fn is_for_whole_file(&self) -> bool {
+        (self.first, self.last_byte()) == (0, u64::MAX)
+    }
+
     /// Returns the last byte of the range, mapping the kernel's end-of-file value to `u64::MAX`.
     const fn last_byte(&self) -> u64 {
         if self.last >= i64::MAX as u64 { u64::MAX } else { self.last }
@@ -503,7 +522,7 @@ const BOTH_FAMILIES: &[LockFamily] = &[LockFamily::Ranges, LockFamily::Whole];
 /// system call if the daemon may trace the thread. Otherwise a whole-file lock is taken in both families, as on NFS, to
 /// exclude users of either call.
 async fn lock_families(call: &LockCall) -> &'static [LockFamily] {
-    if (call.first, call.last_byte()) != (0, u64::MAX) {
+    if !call.is_for_whole_file() {
         return &[LockFamily::Ranges];
     }
     match is_flock(call.thread).await {

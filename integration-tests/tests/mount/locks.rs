@@ -10,6 +10,10 @@ use rustix::fs::{FlockOperation, fcntl_lock, flock};
 
 const EIO: Option<i32> = Some(5);
 
+type LockCall = fn(&File, FlockOperation) -> rustix::io::Result<()>;
+const LOCK_CALLS: [(&str, LockCall); 2] =
+    [("flock", |file, operation| flock(file, operation)), ("fcntl", |file, operation| fcntl_lock(file, operation))];
+
 fn open(path: &Path) -> std::io::Result<File> {
     File::options().create(true).truncate(false).read(true).write(true).open(path)
 }
@@ -69,6 +73,33 @@ async fn holder_of_expired_lock_is_fenced() -> Result<()> {
     cluster.finish(&[]).await
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn downgraded_lock_shows_its_writes_to_readers() -> Result<()> {
+    if crate::skipped("downgraded_lock_shows_its_writes_to_readers") {
+        return Ok(());
+    }
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
+    let (first, second) = (TestMount::start(&cluster, &[])?, TestMount::start(&cluster, &[])?);
+    for (name, lock) in LOCK_CALLS {
+        let (writer, reader) = (open(&first.path().join(name))?, open(&second.path().join(name))?);
+        for version in 1..=5 {
+            lock(&writer, FlockOperation::LockExclusive)?;
+            writer.write_all_at(&[version], 0)?;
+            lock(&writer, FlockOperation::LockShared)?;
+            lock(&reader, FlockOperation::LockShared)?;
+            let mut read = [0];
+            let length = reader.read_at(&mut read, 0)?;
+            ensure!(read[..length] == [version], "{name}: read {read:?} after version {version}");
+            lock(&reader, FlockOperation::Unlock)?;
+            lock(&writer, FlockOperation::Unlock)?;
+        }
+    }
+    first.finish().await?;
+    second.finish().await?;
+    cluster.finish(&[]).await
+}
+
 /// A daemon in another pid namespace cannot inspect its caller to distinguish `flock` from `fcntl`.
 #[tokio::test(flavor = "multi_thread")]
 async fn locks_work_across_pid_namespaces() -> Result<()> {
@@ -87,10 +118,7 @@ async fn locks_work_across_pid_namespaces() -> Result<()> {
     let isolated_mount = TestMount::start_with(&cluster, &wrapper, &[])?;
     let host_mount = TestMount::start(&cluster, &[])?;
     fs::write(host_mount.path().join("file"), b"")?;
-    type Lock = fn(&File, FlockOperation) -> rustix::io::Result<()>;
-    let locks: [(&str, Lock); 2] =
-        [("flock", |file, operation| flock(file, operation)), ("fcntl", |file, operation| fcntl_lock(file, operation))];
-    for (name, lock) in locks {
+    for (name, lock) in LOCK_CALLS {
         for (holder, contender) in [(&isolated_mount, &host_mount), (&host_mount, &isolated_mount)] {
             let holder = open(&holder.path().join("file"))?;
             let contender = open(&contender.path().join("file"))?;
