@@ -19,7 +19,10 @@ pub trait AttributeCache: Debug + Send + Sync {
     /// Returns whether the file is watched and has not been invalidated since `ticket`.
     fn is_fresh(&self, inode: InodeId, ticket: CacheTicket) -> bool;
 
-    /// Returns how long a reply may be used if it is not known to be fresh.
+    /// Returns whether a change of the file's content may have been reported since `ticket`.
+    fn is_outdated(&self, inode: InodeId, ticket: CacheTicket) -> bool;
+
+    /// Returns how long a reply may be used if it is neither fresh nor outdated.
     fn unwatched_lifetime(&self) -> Duration;
 
     /// Drops the cached attributes of a file that the engine has changed.

@@ -11,7 +11,7 @@ use types::{InodeId, WATCHED_NAMES};
 use write_back::CacheTicket;
 
 use super::absent::NegativeDentries;
-use super::change_log::LocalChangeLog;
+use super::change_log::ChangeLog;
 use super::dentry_key::DentryKey;
 use super::own::OwnDirectories;
 use super::prefetched::PrefetchedEntries;
@@ -45,7 +45,10 @@ pub(super) struct CacheState {
     pub(super) last_xattr_change: u64,
     /// The clock when this mount last removed or renamed any entry.
     pub(super) last_move: u64,
-    pub(super) change_log: LocalChangeLog,
+    /// The changes of this mount.
+    pub(super) local_changes: ChangeLog,
+    /// The notifications about the content of files that the kernel holds.
+    content_changes: ChangeLog,
     pub(super) directories: HashMap<InodeId, WatchedDirectory>,
     /// The kernel's lookup count of each inode that it holds. Only the kernel bounds its size.
     pub(super) lookups: HashMap<InodeId, u64>,
@@ -198,6 +201,11 @@ impl CacheState {
             && self.last_full_invalidation <= ticket.0
     }
 
+    /// Returns whether a notification, or the loss of notifications, has invalidated the pages of a file since `ticket`.
+    pub(super) fn is_outdated(&self, inode: InodeId, ticket: CacheTicket) -> bool {
+        self.content_changes.has_changed(inode, ticket) || self.last_full_invalidation > ticket.0
+    }
+
     /// Records the reply to a lookup. Returns whether the name and the attributes, respectively, get the long lifetime.
     pub(super) fn grant(
         &mut self,
@@ -294,7 +302,7 @@ impl CacheState {
     /// Advances the clock for a change of an inode by this mount, and returns the new reading.
     pub(super) fn log_change(&mut self, inode: InodeId) -> u64 {
         self.clock += 1;
-        self.change_log.record(inode, self.clock);
+        self.local_changes.record(inode, self.clock);
         self.clock
     }
 
@@ -533,6 +541,7 @@ impl CacheState {
             if self.lookups.contains_key(&child.inode) {
                 invalidations.attributes.push(child.inode);
                 if child.content {
+                    self.content_changes.record(child.inode, clock);
                     invalidations.pages.push(child.inode);
                 }
             }

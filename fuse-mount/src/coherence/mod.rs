@@ -388,6 +388,10 @@ impl AttributeCache for Coherence {
         self.lock().is_fresh(inode, ticket)
     }
 
+    fn is_outdated(&self, inode: InodeId, ticket: CacheTicket) -> bool {
+        self.lock().is_outdated(inode, ticket)
+    }
+
     fn unwatched_lifetime(&self) -> Duration {
         self.short_ttl
     }

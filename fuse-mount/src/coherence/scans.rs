@@ -33,7 +33,7 @@ impl Coherence {
         let state = self.lock();
         state.is_current(directory, ticket)
             && state.is_fresh(directory, ticket)
-            && !state.change_log.has_changed(directory, ticket)
+            && !state.local_changes.has_changed(directory, ticket)
     }
 
     /// Returns whether no client has changed the entries of a directory since `ticket`. Changes that other clients make
@@ -44,7 +44,7 @@ impl Coherence {
             // This mount may have removed another name of the file, without knowing its inode.
             let max_links = if state.last_move <= ticket.0 { WATCHED_NAMES } else { 1 };
             (attributes.is_directory() || attributes.links <= max_links)
-                && !state.change_log.has_changed(attributes.inode, ticket)
+                && !state.local_changes.has_changed(attributes.inode, ticket)
         };
         state.is_current(directory, ticket)
             && state.directories[&directory].last_creation <= ticket.0

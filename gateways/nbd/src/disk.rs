@@ -250,6 +250,10 @@ impl AttributeCache for TicketCounter {
         false
     }
 
+    fn is_outdated(&self, _: InodeId, _: CacheTicket) -> bool {
+        false
+    }
+
     fn unwatched_lifetime(&self) -> Duration {
         BLOCK_MAP_LIFETIME
     }

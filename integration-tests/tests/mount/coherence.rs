@@ -4,6 +4,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::Write as _;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _, symlink};
 use std::path::Path;
+use std::process::Command;
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
@@ -31,6 +32,7 @@ async fn changes_invalidate_caches_of_other_mounts() -> Result<()> {
         fs::create_dir(first.join("d"))?;
         fs::write(first.join("d/file"), b"first content")?;
         until_cached(&mounts[1], &second.join("d/file")).context("caching of a watched file")?;
+        check_mapping(first, second).context("mapping")?;
         check_attributes(first, second).context("attributes")?;
         check_content(first, second).context("content")?;
         check_names(first, second).context("names")?;
@@ -60,6 +62,26 @@ async fn changes_invalidate_caches_of_other_mounts() -> Result<()> {
         mount.finish().await?;
     }
     cluster.finish(&[]).await
+}
+
+/// Overwrites a file in quick succession, and waits for each version in a mapping on the other mount. Unlike `read`, a
+/// page fault does not make the kernel fetch the attributes first.
+fn check_mapping(first: &Path, second: &Path) -> Result<()> {
+    let script = "import mmap, os, sys, time
+writer = os.open(sys.argv[1], os.O_WRONLY)
+view = mmap.mmap(os.open(sys.argv[2], os.O_RDONLY), 1, prot=mmap.PROT_READ)
+for version in [b'1', b'2', b'3', view[:1]]:
+    os.pwrite(writer, version, 0)
+    os.fsync(writer)
+    deadline = time.monotonic() + int(sys.argv[3])
+    while view[:1] != version:
+        assert time.monotonic() < deadline, f'the mapping shows {view[:1]} instead of {version}'
+        time.sleep(0.01)";
+    let mut python = Command::new("python3");
+    python.args(["-c", script]).args([first.join("d/file"), second.join("d/file")]);
+    let output = python.arg(INVALIDATION_TIMEOUT.as_secs().to_string()).output()?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    Ok(())
 }
 
 /// Waits until the kernel caches a path, or its absence, for longer than it would without a watch. The test for this is

@@ -124,6 +124,8 @@ impl BufferedFile {
 
     fn is_usable(&self, map: &BlockMap) -> bool {
         let cache = &self.context.cache;
-        cache.is_fresh(self.inode, map.ticket) || map.fetched_at.elapsed() <= cache.unwatched_lifetime()
+        // A notification drops the cached pages only once. An outdated map, however young, would refill them with old bytes.
+        cache.is_fresh(self.inode, map.ticket)
+            || (map.fetched_at.elapsed() <= cache.unwatched_lifetime() && !cache.is_outdated(self.inode, map.ticket))
     }
 }
