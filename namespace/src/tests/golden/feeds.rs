@@ -4,7 +4,7 @@ use types::{ByteSize, FeedId, InodeId, Timestamp, VersionId};
 use super::hex;
 use crate::command::{Command, DisableFeed, EnableFeed, TrimFeeds};
 use crate::model::feed::{DirectoryRights, EventPlace, EventRow, EventScope, EventSubject, FeedRow, PathRestriction};
-use crate::model::{Error, FeedError, InodeKind, codec, key};
+use crate::model::{DirectoryRow, Error, FeedError, InodeKind, Usage, codec, key};
 use crate::tests::at;
 
 fn event() -> EventRow {
@@ -66,4 +66,23 @@ fn feeds_keep_their_bytes() {
     ] {
         assert_eq!(hex(&bytes), golden);
     }
+}
+
+#[test]
+fn directory_with_a_feed_keeps_its_bytes() {
+    let directory = DirectoryRow {
+        parent: InodeId::ROOT,
+        name: b"d".to_vec(),
+        mtime: Timestamp::from_nanos(2),
+        ctime: Timestamp::from_nanos(3),
+        usage: Usage::default(),
+        quota: None,
+        implicit: false,
+        subdirectories: Some(0),
+        ttl_nanos: None,
+        policy: None,
+        protection: None,
+        has_feed: Some(true),
+    };
+    assert_eq!(hex(&codec::encode(&directory)), "018c0141640203850000000000f6f400f6f6f6f5");
 }
