@@ -5,6 +5,7 @@
 //! 2. A client is not notified of its own changes.
 //! 3. The backlog of a slow client is bounded. On overflow it is notified that everything may have changed.
 //! 4. While there are no watches, the cost per command is one atomic load.
+//! 5. A stream sends the notification of a change before the reply to any request that was decided after it.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;

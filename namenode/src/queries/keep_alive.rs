@@ -6,7 +6,8 @@ use types::{Code, SessionId};
 use super::operation::{QueryHandler, QueryInputs, ReplyResult};
 use crate::wire;
 
-/// Checks that the stream's session still exists. Like any request, it restarts the session's timeout.
+/// Checks that this namenode still leads, and that the stream's session still exists if it has one. Like any request, it
+/// restarts the session's timeout.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct KeepAlive;
 
@@ -28,7 +29,7 @@ impl QueryHandler for KeepAlive {
     }
 
     fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
-        let session = ctx.session.unwrap_or_default();
+        let Some(session) = ctx.session else { return Ok(wire::empty_reply()) };
         let previous_id = session.get().checked_sub(1).map(SessionId::new);
         if query::sessions(ctx.state, previous_id, 1)?.first() == Some(&session) {
             return Ok(wire::empty_reply());

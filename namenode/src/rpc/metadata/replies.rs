@@ -28,17 +28,22 @@ impl ClientStream {
         // The key is checked after the queries have run, against a state at least as new, so a lagging member returns
         // no data to a revoked key. Updates that were already applied still get their replies and audit entries.
         let key_status = self.check_key();
+        let later_completions: Vec<_> = std::iter::from_fn(|| self.channel.completion_rx.try_recv().ok()).collect();
+        // Changes are queued before the results that follow them. Sending them first lets a client take the reply to a
+        // lock request or a keep-alive as proof that it has all earlier notifications.
+        let stream_status = match key_status {
+            Ok(()) if self.service.clients.watches.has_watches() => self.send_pending_events().await,
+            key_status => key_status,
+        };
         let mut replies = Vec::new();
-        let mut next = Some(first);
-        while let Some(completion) = next {
-            if key_status.is_ok() || matches!(completion, StreamCompletion::Updates { .. }) {
+        for completion in std::iter::once(first).chain(later_completions) {
+            if stream_status.is_ok() || matches!(completion, StreamCompletion::Updates { .. }) {
                 self.collect(completion, &mut replies)?;
             }
-            next = self.channel.completion_rx.try_recv().ok();
         }
         self.work.in_flight = self.work.in_flight.saturating_sub(replies.len());
         self.reply(replies).await?;
-        key_status
+        stream_status
     }
 
     pub(super) fn collect(
@@ -169,6 +174,10 @@ impl ClientStream {
     /// Sends the pending watch notifications.
     pub(super) async fn send_changes(&mut self) -> Result<(), StreamEnd> {
         self.check_key()?;
+        self.send_pending_events().await
+    }
+
+    async fn send_pending_events(&mut self) -> Result<(), StreamEnd> {
         while let Some(event) = self.service.clients.watches.take(self.stream_id) {
             self.send(v1::ReplyBatch { changes: Some(wire::changes(event)), ..Default::default() }).await?;
         }

@@ -210,7 +210,8 @@ impl ClientStream {
         batch: &mut RequestBatch,
     ) -> Result<(), RequestRefusal> {
         match &query {
-            ClientQuery::KeepAlive(_) => drop(self.require_session()?),
+            ClientQuery::KeepAlive(_) if self.identity.is_foreign => drop(self.require_session()?),
+            ClientQuery::KeepAlive(_) => {}
             _ => drop(self.require_principal(principal.as_ref())?),
         }
         if let ClientQuery::RenewLeases(renew) = &query {
