@@ -6,7 +6,7 @@ use futures::{StreamExt as _, stream};
 use proto::v1;
 use proto::v1::op::Kind as Op;
 use tokio::sync::Notify;
-use types::InodeId;
+use types::{Code, InodeId};
 
 use crate::boxed;
 use crate::client::Client;
@@ -107,6 +107,31 @@ impl Watcher {
     /// changes](Client::defer_changes) in it.
     pub async fn wanted(&self) -> InodeId {
         self.metadata().watching().wanted.next().await
+    }
+
+    /// Waits for a reply of the leader, and thus for the events of all changes that were acknowledged before the call.
+    ///
+    /// A cache that calls this periodically, and then applies [`Self::take_events`], has a bounded age. A leader of
+    /// version 0.4.0 or older may send those events just after its reply.
+    ///
+    /// # Errors
+    ///
+    /// Fails with `Code::TimedOut` if no leader replies within the timeout of the client.
+    pub async fn sync(&self) -> Result<(), Error> {
+        match self.metadata().call_leader(Op::KeepAlive(v1::KeepAlive {})).await {
+            // Watches belong to the stream, so they need no session. Older leaders refuse a request without one.
+            Err(fault) if !matches!(fault.code(), Code::SessionExpired | Code::InvalidArgument) => {
+                Err(Error::new("sync the watches of", InodeId::ROOT, fault))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Removes and returns the events that have arrived, without waiting.
+    ///
+    /// After a lost connection it returns [`Event::Everything`], until [`Self::next`] has registered the watches again.
+    pub fn take_events(&self) -> Vec<Event> {
+        self.metadata().watching().take_events(self.number)
     }
 
     /// Waits for the next event, or returns `None` once the client is closed.

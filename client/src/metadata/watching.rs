@@ -142,6 +142,18 @@ impl PendingInodeChanges {
     fn size(&self) -> usize {
         1 + self.names.len() + self.children.len()
     }
+
+    fn into_event(self, inode: InodeId) -> Event {
+        let Self { names, attributes, content, children } = self;
+        let children = children.into_iter().map(|(inode, content)| ChangedChild { inode, content });
+        Event::Changed(Changed {
+            inode,
+            names: names.into_iter().collect(),
+            attributes: attributes || content,
+            content,
+            children: children.collect(),
+        })
+    }
 }
 
 /// The result of polling a watcher for an event.
@@ -233,15 +245,20 @@ impl ClientWatches {
         }
         let Some((inode, pending)) = entry.pending.pop_first() else { return WatcherPoll::Nothing };
         entry.size -= pending.size();
-        let PendingInodeChanges { names, attributes, content, children } = pending;
-        let children = children.into_iter().map(|(inode, content)| ChangedChild { inode, content });
-        WatcherPoll::Event(Event::Changed(Changed {
-            inode,
-            names: names.into_iter().collect(),
-            attributes: attributes || content,
-            content,
-            children: children.collect(),
-        }))
+        WatcherPoll::Event(pending.into_event(inode))
+    }
+
+    /// Removes and returns all pending events. Until the watches are restored on a new stream, anything may have changed.
+    pub(crate) fn take_events(&self, watcher: u64) -> Vec<Event> {
+        let mut state = self.state();
+        let stream_count = state.stream_count;
+        let entry = state.watchers.get_mut(&watcher).expect("a watcher is registered until it is dropped");
+        let pending = std::mem::take(&mut entry.pending);
+        entry.size = 0;
+        if std::mem::take(&mut entry.everything) || entry.stream != stream_count {
+            return vec![Event::Everything];
+        }
+        pending.into_iter().map(|(inode, changes)| changes.into_event(inode)).collect()
     }
 
     /// Records a new stream, which has no watches yet, and wakes all watchers.

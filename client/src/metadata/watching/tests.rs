@@ -97,3 +97,18 @@ fn new_stream_requires_rewatch_before_events() {
     watches.mark_restored(watcher, 2);
     assert_eq!(drain_events(&watches, watcher), [Event::Everything]);
 }
+
+#[test]
+fn taken_events_cover_everything_until_the_watches_are_restored() {
+    let (watches, watcher) = watches_on(&[1, 2]);
+    notify(&watches, vec![(1, name("a")), (2, name("b"))]);
+    assert_eq!(watches.take_events(watcher).len(), 2);
+    assert_eq!((watches.take_events(watcher), watches.state().watchers[&watcher].size), (vec![], 0));
+    watches.stream_began();
+    for _ in 0..2 {
+        assert_eq!(watches.take_events(watcher), [Event::Everything]);
+    }
+    watches.mark_restored(watcher, 1);
+    assert_eq!(watches.take_events(watcher), [Event::Everything]);
+    assert_eq!(watches.take_events(watcher), []);
+}
