@@ -34,6 +34,19 @@ impl Client {
         }
     }
 
+    /// Reports whether the end of this process would lose a deferred change unnoticed, so that the caller can record that
+    /// for a successor.
+    ///
+    /// `report` is called with `true` before a deferred change is acknowledged, and with `false` once all are committed
+    /// or [`Self::sync_changes`] has returned their loss. It must neither block nor use this client.
+    ///
+    /// It replaces an earlier function, and has no effect before [`Self::defer_changes`].
+    pub fn observe_pending_changes(&self, report: impl FnMut(bool) + Send + 'static) {
+        if let Some(deferral) = self.0.metadata.deferral() {
+            deferral.set_pending_observer(report);
+        }
+    }
+
     /// Waits until all deferred changes are durable.
     ///
     /// # Errors

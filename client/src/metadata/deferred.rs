@@ -104,6 +104,10 @@ impl Deferral {
         self.locator.get_or_init(|| InodeLocator(AssertUnwindSafe(Box::new(locate))));
     }
 
+    pub(crate) fn set_pending_observer(&self, report: impl FnMut(bool) + Send + 'static) {
+        self.state().queue.set_observer(Box::new(report));
+    }
+
     fn principal_of<'a>(&'a self, metadata: &'a Metadata) -> &'a Arc<v1::Principal> {
         metadata.principal.as_ref().unwrap_or(&self.principal)
     }

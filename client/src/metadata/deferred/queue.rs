@@ -1,6 +1,7 @@
 //! The ordered queue of locally acknowledged operations that must still reach the leader.
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -50,6 +51,18 @@ pub(super) struct DeferredBatch {
     pub(super) items: usize,
 }
 
+/// The function that was passed to [`Client::observe_pending_changes`](crate::Client::observe_pending_changes).
+struct PendingObserver {
+    report: Box<dyn FnMut(bool) + Send>,
+    was_pending: bool,
+}
+
+impl fmt::Debug for PendingObserver {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("PendingObserver")
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct DeferredQueue {
     items: VecDeque<QueuedItem>,
@@ -68,6 +81,9 @@ pub(super) struct DeferredQueue {
     /// The numbers of lost changes by delegated directory, until they are taken.
     losses_by_directory: BTreeMap<InodeId, usize>,
     lost_count: usize,
+    /// The number of queued changes that modify an inode. Opening a file does not.
+    modifications: usize,
+    observer: Option<PendingObserver>,
 }
 
 impl DeferredQueue {
@@ -78,8 +94,24 @@ impl DeferredQueue {
             self.last_change = self.last;
             self.raw_bytes += effects.raw_bytes;
             self.removed.extend(effects.removed);
+            self.modifications += usize::from(!effects.changed.is_empty());
         }
         self.items.push_back(entry);
+        self.notify_observer();
+    }
+
+    pub(super) fn set_observer(&mut self, report: Box<dyn FnMut(bool) + Send>) {
+        self.observer = Some(PendingObserver { report, was_pending: false });
+        self.notify_observer();
+    }
+
+    fn notify_observer(&mut self) {
+        let is_pending = self.modifications > 0 || self.unreported_loss.is_some();
+        if let Some(observer) = &mut self.observer
+            && std::mem::replace(&mut observer.was_pending, is_pending) != is_pending
+        {
+            (observer.report)(is_pending);
+        }
     }
 
     pub(super) const fn last(&self) -> u64 {
@@ -150,6 +182,7 @@ impl DeferredQueue {
         let (returns, entries): (Vec<_>, Vec<_>) = self.items.drain(..end).partition(is_ignored);
         returns.into_iter().rev().for_each(|entry| self.items.push_front(entry));
         entries.iter().for_each(|entry| self.release(entry));
+        self.notify_observer();
         entries.into_iter().map(|entry| entry.item).collect()
     }
 
@@ -183,6 +216,7 @@ impl DeferredQueue {
     fn release(&mut self, entry: &QueuedItem) {
         let Some((_, effects)) = entry.change() else { return };
         self.raw_bytes -= effects.raw_bytes;
+        self.modifications -= usize::from(!effects.changed.is_empty());
         if let Some(inode) = effects.removed {
             self.removed.remove(&inode);
         }
@@ -191,6 +225,7 @@ impl DeferredQueue {
     /// Returns a loss of this inode, or else any loss that no sync has reported.
     pub(super) fn take_loss(&mut self, inode: InodeId) -> Option<Fault> {
         let unreported_loss = self.unreported_loss.take();
+        self.notify_observer();
         self.losses.remove(&inode).or(unreported_loss).map(Fault::ChangeLost)
     }
 
@@ -206,6 +241,32 @@ impl DeferredQueue {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn changes_are_pending_until_committed_or_reported() {
+        let (sender, reports) = std::sync::mpsc::channel();
+        let reported = || reports.try_iter().collect::<Vec<bool>>();
+        let mut queue = DeferredQueue::default();
+        queue.set_observer(Box::new(move |is_pending| sender.send(is_pending).expect("the receiver exists")));
+        let session = SessionId::new(1);
+        let modification = || {
+            let effects = ChangeEffects { changed: vec![InodeId::new(5)], ..ChangeEffects::default() };
+            DeferredItem::Change(Box::new((v1::DeferredChange::default(), effects)))
+        };
+        queue.push(session, DeferredItem::Change(Box::default()));
+        assert!(reported().is_empty(), "no inode is modified");
+        queue.push(session, modification());
+        queue.push(session, modification());
+        queue.pop(2, 2);
+        assert_eq!(reported(), [true]);
+        queue.pop(1, 1);
+        assert_eq!(reported(), [false]);
+        queue.push(session, modification());
+        queue.fail(Fault::SessionLost);
+        assert_eq!(reported(), [true]);
+        assert!(queue.take_loss(InodeId::ROOT).is_some());
+        assert_eq!(reported(), [false]);
+    }
 
     #[test]
     fn return_shares_a_batch_with_later_changes_and_outlasts_their_refusal() {
