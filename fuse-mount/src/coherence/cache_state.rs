@@ -1,11 +1,10 @@
-//! The model of the kernel's caches, and the invalidations that each change requires. It does no IO. The parent module
-//! lists the invariants.
+//! The model of the kernel's caches. It does no IO. The parent module lists the invariants.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Instant;
 
-use client::{Attributes, Changed, Entry, Kind};
+use client::{Attributes, Entry, Kind};
 use tracing::debug;
 use types::{InodeId, WATCHED_NAMES};
 use write_back::CacheTicket;
@@ -13,6 +12,7 @@ use write_back::CacheTicket;
 use super::absent::NegativeDentries;
 use super::change_log::ChangeLog;
 use super::dentry_key::DentryKey;
+use super::invalidation::KernelNotice;
 use super::own::OwnDirectories;
 use super::prefetched::PrefetchedEntries;
 use super::recent::NoXattrCache;
@@ -21,17 +21,6 @@ use super::recent::NoXattrCache;
 pub(super) const MAX_NAMES: usize = 1 << 20;
 /// The number of names that are evicted together, shortly before the limit is reached.
 pub(super) const EVICTION_BATCH: usize = MAX_NAMES / 32;
-
-/// An invalidation of names or pages in the kernel. It waits for requests in progress, so dedicated threads send it.
-#[derive(Debug)]
-pub(super) enum KernelNotice {
-    Name(DentryKey),
-    Pages(InodeId),
-    /// Invalidates an evicted name and the attributes of its inode.
-    Evicted(DentryKey, InodeId),
-    /// Ends the watch of a directory. It is queued after the directory's invalidations (invariant 4).
-    Unwatch(InodeId),
-}
 
 /// The names, attributes and pages that the kernel may have cached.
 #[derive(Debug, Default)]
@@ -48,7 +37,7 @@ pub(super) struct CacheState {
     /// The changes of this mount.
     pub(super) local_changes: ChangeLog,
     /// The notifications about the content of files that the kernel holds.
-    content_changes: ChangeLog,
+    pub(super) content_changes: ChangeLog,
     pub(super) directories: HashMap<InodeId, WatchedDirectory>,
     /// The kernel's lookup count of each inode that it holds. Only the kernel bounds its size.
     pub(super) lookups: HashMap<InodeId, u64>,
@@ -166,14 +155,6 @@ pub(super) struct CachedAttributes {
     cached_at: Instant,
     /// Whether the inode has neither extended attributes nor access control lists.
     has_no_xattrs: bool,
-}
-
-/// The cache entries that the kernel must drop.
-#[derive(Debug, Default)]
-pub(super) struct Invalidations {
-    pub(super) attributes: Vec<InodeId>,
-    pub(super) names: Vec<KernelNotice>,
-    pub(super) pages: Vec<InodeId>,
 }
 
 impl CacheState {
@@ -370,7 +351,7 @@ impl CacheState {
     }
 
     /// Marks the attributes of an inode as no longer cached.
-    fn clear_attributes(&mut self, inode: InodeId) {
+    pub(super) fn clear_attributes(&mut self, inode: InodeId) {
         self.no_xattr_cache.forget(inode);
         if let Some(watch) = self.directories.get_mut(&inode) {
             watch.has_no_access_acl = false;
@@ -507,96 +488,6 @@ impl CacheState {
             }
             _ => self.own_directories.untrack(directory),
         }
-    }
-
-    /// Applies a change notification, and returns the invalidations that it requires.
-    pub(super) fn apply_change(&mut self, notification: Changed) -> Invalidations {
-        let Changed { inode: directory, names, attributes, content, children } = notification;
-        self.clock += 1;
-        let clock = self.clock;
-        let mut invalidations = Invalidations::default();
-        if let Some(watch) = self.directories.get_mut(&directory) {
-            watch.last_change = clock;
-        }
-        if !names.is_empty() {
-            self.own_directories.untrack(directory);
-        }
-        for name in names {
-            let key = DentryKey { directory, name };
-            invalidations.attributes.extend(self.remove_name(&key));
-            self.negative_dentries.remove_name(&key);
-            invalidations.names.push(KernelNotice::Name(key));
-        }
-        if attributes || content {
-            invalidations.attributes.push(directory);
-            self.clear_attributes(directory);
-        }
-        for child in children {
-            self.no_xattr_cache.forget(child.inode);
-            self.prefetched.remove_inode(child.inode);
-            if let Some(node) = self.nodes.get_mut(&child.inode) {
-                node.last_change = clock;
-                node.cached_attributes = None;
-            }
-            if self.lookups.contains_key(&child.inode) {
-                invalidations.attributes.push(child.inode);
-                if child.content {
-                    self.content_changes.record(child.inode, clock);
-                    invalidations.pages.push(child.inode);
-                }
-            }
-        }
-        invalidations
-    }
-
-    /// Invalidates everything, because notifications may have been missed.
-    pub(super) fn invalidate_all(&mut self) -> Invalidations {
-        self.clock += 1;
-        self.last_full_invalidation = self.clock;
-        self.no_xattr_cache.clear();
-        let mut invalidations = Invalidations::default();
-        let directories: Vec<InodeId> = self.directories.keys().copied().collect();
-        for directory in directories {
-            invalidations.attributes.push(directory);
-            self.clear_attributes(directory);
-            invalidations.append(self.remove_names(directory));
-        }
-        invalidations
-    }
-
-    /// Stops tracking all entries of a directory, and returns their invalidations.
-    pub(super) fn remove_names(&mut self, directory: InodeId) -> Invalidations {
-        let mut invalidations = Invalidations::default();
-        invalidations.names.extend(self.negative_dentries.remove_names(directory).map(KernelNotice::Name));
-        self.own_directories.untrack(directory);
-        self.prefetched.drop_directory(directory);
-        let Some(watch) = self.directories.get_mut(&directory) else { return invalidations };
-        let names = std::mem::take(&mut watch.names);
-        self.name_count -= names.len();
-        for (name, inode) in names {
-            if self.nodes.remove(&inode).is_some() {
-                invalidations.attributes.push(inode);
-                invalidations.pages.push(inode);
-            }
-            invalidations.names.push(KernelNotice::Name(DentryKey { directory, name: name.to_vec() }));
-        }
-        invalidations
-    }
-
-    pub(super) fn end_watch(&mut self, directory: InodeId) -> Invalidations {
-        let mut invalidations = self.remove_names(directory);
-        self.directories.remove(&directory);
-        invalidations.attributes.push(directory);
-        self.clear_attributes(directory);
-        invalidations
-    }
-}
-
-impl Invalidations {
-    pub(super) fn append(&mut self, other: Self) {
-        self.attributes.extend(other.attributes);
-        self.names.extend(other.names);
-        self.pages.extend(other.pages);
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use types::InodeId;
 
-use super::cache_state::KernelNotice;
+use super::invalidation::KernelNotice;
 use super::{Coherence, DentryKey};
 
 impl Coherence {

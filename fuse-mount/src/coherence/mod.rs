@@ -19,6 +19,7 @@ mod absent;
 mod cache_state;
 mod change_log;
 mod dentry_key;
+mod invalidation;
 mod listing;
 mod local_changes;
 mod locator;
@@ -44,8 +45,9 @@ use types::{InodeId, Name, SNAPSHOT_DIRECTORY};
 pub(crate) use write_back::CacheTicket;
 use write_back::{Actor, AttributeCache};
 
-use cache_state::{CacheState, KernelNotice};
+use cache_state::CacheState;
 pub(crate) use dentry_key::DentryKey;
+use invalidation::KernelNotice;
 pub(crate) use listing::CompleteListing;
 pub(crate) use notices::NoticeQueues;
 use notices::{QUEUE_CAPACITY, send_notices};

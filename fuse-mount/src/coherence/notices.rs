@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use tracing::debug;
 
 use super::Coherence;
-use super::cache_state::KernelNotice;
+use super::invalidation::KernelNotice;
 
 /// The capacity of each queue of notices.
 pub(super) const QUEUE_CAPACITY: usize = 1 << 12;

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 use client::Watcher;
 use types::InodeId;
 
-use super::cache_state::{CacheState, KernelNotice, WatchedDirectory};
+use super::cache_state::{CacheState, WatchedDirectory};
+use super::invalidation::KernelNotice;
 use super::{CacheTicket, Coherence, SHORT_LIFETIME};
 
 /// The maximum number of watched directories. It is below the namenode's limit for one client.

@@ -1,9 +1,10 @@
 use std::time::Duration;
 
-use client::ChangedChild;
+use client::{Changed, ChangedChild};
 use types::{ByteSize, Timestamp};
 
 use super::*;
+use crate::coherence::invalidation::Invalidations;
 
 const DIRECTORY: InodeId = InodeId::new(7);
 const FILE: InodeId = InodeId::new(8);

@@ -1,0 +1,118 @@
+//! Derives the invalidations that a notification, or the loss of notifications, requires. It does no IO.
+
+use client::Changed;
+use types::InodeId;
+
+use super::cache_state::CacheState;
+use super::dentry_key::DentryKey;
+
+/// An invalidation of names or pages in the kernel. It waits for requests in progress, so dedicated threads send it.
+#[derive(Debug)]
+pub(super) enum KernelNotice {
+    Name(DentryKey),
+    Pages(InodeId),
+    /// Invalidates an evicted name and the attributes of its inode.
+    Evicted(DentryKey, InodeId),
+    /// Ends the watch of a directory. It is queued after the directory's invalidations (invariant 4).
+    Unwatch(InodeId),
+}
+
+/// The cache entries that the kernel must drop.
+#[derive(Debug, Default)]
+pub(super) struct Invalidations {
+    pub(super) attributes: Vec<InodeId>,
+    pub(super) names: Vec<KernelNotice>,
+    pub(super) pages: Vec<InodeId>,
+}
+
+impl Invalidations {
+    pub(super) fn append(&mut self, other: Self) {
+        self.attributes.extend(other.attributes);
+        self.names.extend(other.names);
+        self.pages.extend(other.pages);
+    }
+}
+
+impl CacheState {
+    /// Applies a change notification, and returns the invalidations that it requires.
+    pub(super) fn apply_change(&mut self, notification: Changed) -> Invalidations {
+        let Changed { inode: directory, names, attributes, content, children } = notification;
+        self.clock += 1;
+        let clock = self.clock;
+        let mut invalidations = Invalidations::default();
+        if let Some(watch) = self.directories.get_mut(&directory) {
+            watch.last_change = clock;
+        }
+        if !names.is_empty() {
+            self.own_directories.untrack(directory);
+        }
+        for name in names {
+            let key = DentryKey { directory, name };
+            invalidations.attributes.extend(self.remove_name(&key));
+            self.negative_dentries.remove_name(&key);
+            invalidations.names.push(KernelNotice::Name(key));
+        }
+        if attributes || content {
+            invalidations.attributes.push(directory);
+            self.clear_attributes(directory);
+        }
+        for child in children {
+            self.no_xattr_cache.forget(child.inode);
+            self.prefetched.remove_inode(child.inode);
+            if let Some(node) = self.nodes.get_mut(&child.inode) {
+                node.last_change = clock;
+                node.cached_attributes = None;
+            }
+            if self.lookups.contains_key(&child.inode) {
+                invalidations.attributes.push(child.inode);
+                if child.content {
+                    self.content_changes.record(child.inode, clock);
+                    invalidations.pages.push(child.inode);
+                }
+            }
+        }
+        invalidations
+    }
+
+    /// Invalidates everything, because notifications may have been missed.
+    pub(super) fn invalidate_all(&mut self) -> Invalidations {
+        self.clock += 1;
+        self.last_full_invalidation = self.clock;
+        self.no_xattr_cache.clear();
+        let mut invalidations = Invalidations::default();
+        let directories: Vec<InodeId> = self.directories.keys().copied().collect();
+        for directory in directories {
+            invalidations.attributes.push(directory);
+            self.clear_attributes(directory);
+            invalidations.append(self.remove_names(directory));
+        }
+        invalidations
+    }
+
+    /// Stops tracking all entries of a directory, and returns their invalidations.
+    pub(super) fn remove_names(&mut self, directory: InodeId) -> Invalidations {
+        let mut invalidations = Invalidations::default();
+        invalidations.names.extend(self.negative_dentries.remove_names(directory).map(KernelNotice::Name));
+        self.own_directories.untrack(directory);
+        self.prefetched.drop_directory(directory);
+        let Some(watch) = self.directories.get_mut(&directory) else { return invalidations };
+        let names = std::mem::take(&mut watch.names);
+        self.name_count -= names.len();
+        for (name, inode) in names {
+            if self.nodes.remove(&inode).is_some() {
+                invalidations.attributes.push(inode);
+                invalidations.pages.push(inode);
+            }
+            invalidations.names.push(KernelNotice::Name(DentryKey { directory, name: name.to_vec() }));
+        }
+        invalidations
+    }
+
+    pub(super) fn end_watch(&mut self, directory: InodeId) -> Invalidations {
+        let mut invalidations = self.remove_names(directory);
+        self.directories.remove(&directory);
+        invalidations.attributes.push(directory);
+        self.clear_attributes(directory);
+        invalidations
+    }
+}
