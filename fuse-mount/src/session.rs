@@ -123,7 +123,7 @@ impl Mount {
         let users = users.with_path_checks(path_checks).with_cluster_groups(options.has_cluster_groups());
         let personal = users.personal_user().map(|user| PersonalIds::new(user, &local_user));
         let ids = KernelIds::new(client.cluster(), root.inode, personal);
-        let (coherence, notices) = Coherence::new(&client, users.clone(), (ids, ancestors), options.attr_timeout);
+        let coherence = Coherence::new(&client, users.clone(), (ids, ancestors), options.attr_timeout);
         coherence.register_locator();
         let writers = succession.as_ref().map(|succession| succession.writers.clone());
         let files = Arc::new(FileTable::new(client.clone(), coherence.clone(), &options, writers));
@@ -139,7 +139,7 @@ impl Mount {
         let (session, keeper) =
             run_blocking(move || connect(filesystem, &mount_point, config, succession)).await.map_err(mount_error)?;
         let is_resumable = keeper.is_some();
-        coherence.serve(session.notifier(), notices).map_err(mount_error)?;
+        coherence.set_notifier(session.notifier());
         if let Err(error) = read_ahead::raise(point) {
             tracing::debug!(%error, "cannot raise the read-ahead of the kernel");
         }

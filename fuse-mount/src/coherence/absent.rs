@@ -1,4 +1,4 @@
-//! Tracks the kernel's negative dentries. The kernel does not report when it drops one, so they expire here by time.
+//! Tracks the kernel's negative dentries, and others whose inode is unknown. The kernel does not report when it drops one, so they expire here by time.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -25,15 +25,15 @@ pub(super) fn lifetime(release: &str) -> Duration {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct NegativeDentries {
+pub(super) struct ExpiringDentries {
     /// The expiry time of each name, by directory.
     names: HashMap<InodeId, HashMap<Arc<[u8]>, Instant>>,
     /// The expiry queue. It still contains names that were removed from `names` or renewed.
     expiry_queue: VecDeque<(Instant, InodeId, Arc<[u8]>)>,
 }
 
-impl NegativeDentries {
-    /// Records a negative dentry that expires at `expires_at`, or returns false if the table is full. `expires_at` must
+impl ExpiringDentries {
+    /// Records a dentry that expires at `expires_at`, or returns false if the table is full. `expires_at` must
     /// not decrease between calls.
     pub(super) fn insert(&mut self, key: &DentryKey, now: Instant, expires_at: Instant) -> bool {
         self.expire(now);
@@ -98,7 +98,7 @@ mod tests {
     /// Checks invariant 5.
     #[test]
     fn expired_dentries_are_removed() {
-        let mut dentries = NegativeDentries::default();
+        let mut dentries = ExpiringDentries::default();
         let start = Instant::now();
         assert!(dentries.insert(&key(7, "a"), start, start + MINUTE));
         let later = start + MINUTE / 2;
@@ -122,7 +122,7 @@ mod tests {
     /// Checks invariant 5.
     #[test]
     fn full_table_accepts_names_after_expiry() {
-        let mut dentries = NegativeDentries::default();
+        let mut dentries = ExpiringDentries::default();
         let start = Instant::now();
         for index in 0..MAX_DENTRIES {
             assert!(dentries.insert(&key(7, &index.to_string()), start, start + MINUTE));

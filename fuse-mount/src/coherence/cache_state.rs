@@ -9,7 +9,7 @@ use tracing::debug;
 use types::{InodeId, WATCHED_NAMES};
 use write_back::CacheTicket;
 
-use super::absent::NegativeDentries;
+use super::absent::ExpiringDentries;
 use super::change_log::ChangeLog;
 use super::dentry_key::DentryKey;
 use super::invalidation::KernelNotice;
@@ -58,7 +58,9 @@ pub(super) struct CacheState {
     last_local_change: u64,
     /// The sequence number of the next tracked name.
     next_sequence: u64,
-    pub(super) negative_dentries: NegativeDentries,
+    pub(super) negative_dentries: ExpiringDentries,
+    /// The targets of this mount's renames. The kernel moves a dentry together with its lifetime.
+    pub(super) renamed_dentries: ExpiringDentries,
     pub(super) own_directories: OwnDirectories,
     pub(super) prefetched: PrefetchedEntries,
     pub(super) no_xattr_cache: NoXattrCache,

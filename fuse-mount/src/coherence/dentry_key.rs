@@ -3,7 +3,7 @@
 use types::InodeId;
 
 /// A name in a directory.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct DentryKey {
     pub(crate) directory: InodeId,
     pub(crate) name: Vec<u8>,

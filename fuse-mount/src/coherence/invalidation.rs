@@ -7,9 +7,11 @@ use super::cache_state::CacheState;
 use super::dentry_key::DentryKey;
 
 /// An invalidation of names or pages in the kernel. It waits for requests in progress, so dedicated threads send it.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub(super) enum KernelNotice {
     Name(DentryKey),
+    /// Invalidates a changed name that was granted the short lifetime, if any.
+    UntrackedName(DentryKey),
     Pages(InodeId),
     /// Invalidates an evicted name and the attributes of its inode.
     Evicted(DentryKey, InodeId),
@@ -48,9 +50,16 @@ impl CacheState {
         }
         for name in names {
             let key = DentryKey { directory, name };
-            invalidations.attributes.extend(self.remove_name(&key));
-            self.negative_dentries.remove_name(&key);
-            invalidations.names.push(KernelNotice::Name(key));
+            let inode = self.remove_name(&key);
+            let was_absent = self.negative_dentries.remove_name(&key);
+            let was_renamed = self.renamed_dentries.remove_name(&key);
+            let is_tracked = inode.is_some() || was_absent || was_renamed;
+            invalidations.attributes.extend(inode);
+            invalidations.names.push(if is_tracked {
+                KernelNotice::Name(key)
+            } else {
+                KernelNotice::UntrackedName(key)
+            });
         }
         if attributes || content {
             invalidations.attributes.push(directory);
@@ -93,6 +102,7 @@ impl CacheState {
     pub(super) fn remove_names(&mut self, directory: InodeId) -> Invalidations {
         let mut invalidations = Invalidations::default();
         invalidations.names.extend(self.negative_dentries.remove_names(directory).map(KernelNotice::Name));
+        invalidations.names.extend(self.renamed_dentries.remove_names(directory).map(KernelNotice::Name));
         self.own_directories.untrack(directory);
         self.prefetched.drop_directory(directory);
         let Some(watch) = self.directories.get_mut(&directory) else { return invalidations };

@@ -1,6 +1,7 @@
 //! Records the changes that this mount makes. The cluster does not notify a client of its own changes.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use types::InodeId;
 
@@ -41,10 +42,7 @@ impl Coherence {
     pub(crate) fn creation_failed(&self, key: DentryKey) {
         self.end_creation(key.directory);
         if self.lock().negative_dentries.remove_name(&key) {
-            let names = self.names.clone();
-            // Asynchronous, because the invalidation waits for the reply to the current request. The queue closes at
-            // unmount.
-            self.runtime.spawn(async move { drop(names.send(KernelNotice::Name(key)).await) });
+            self.notify([KernelNotice::Name(key)]);
         }
     }
 
@@ -52,6 +50,18 @@ impl Coherence {
     pub(crate) fn record_removal(&self, key: &DentryKey) {
         self.lock().own_directories.record_removal(key);
         self.record_move(std::slice::from_ref(key));
+    }
+
+    /// Records a name to which this mount has renamed an entry, so that it is invalidated together with its directory.
+    pub(crate) fn record_rename_target(&self, key: DentryKey) {
+        let mut state = self.lock();
+        let now = Instant::now();
+        let is_watched = state.directories.get(&key.directory).is_some_and(|watch| watch.since.is_some());
+        let is_tracked = is_watched && state.renamed_dentries.insert(&key, now, now + self.long_ttl);
+        drop(state);
+        if !is_tracked {
+            self.notify([KernelNotice::Name(key)]);
+        }
     }
 
     /// Stops tracking names that this mount has renamed or removed. It gets no notification of its own changes.

@@ -23,6 +23,7 @@ mod invalidation;
 mod listing;
 mod local_changes;
 mod locator;
+mod notice_queue;
 mod notices;
 mod own;
 mod prefetch;
@@ -37,8 +38,8 @@ use std::time::{Duration, Instant};
 
 use client::{Ancestors, Client, Event, Watcher};
 use fuser::{INodeNo, Notifier};
-use nonpoison::{Mutex, MutexGuard, RwLock};
-use tokio::sync::{Notify, mpsc};
+use nonpoison::{Mutex, MutexGuard};
+use tokio::sync::Notify;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::debug;
 use types::{InodeId, Name, SNAPSHOT_DIRECTORY};
@@ -49,8 +50,7 @@ use cache_state::CacheState;
 pub(crate) use dentry_key::DentryKey;
 use invalidation::KernelNotice;
 pub(crate) use listing::CompleteListing;
-pub(crate) use notices::NoticeQueues;
-use notices::{QUEUE_CAPACITY, send_notices};
+use notices::NoticeSenders;
 use watches::yield_idle;
 
 use crate::model::attributes::KernelIds;
@@ -66,6 +66,7 @@ const SHORT_LIFETIME: Duration = Duration::from_secs(1);
 /// Grants cache lifetimes to the kernel, and invalidates its caches when the cluster reports changes.
 #[derive(Debug)]
 pub(crate) struct Coherence {
+    this: Weak<Self>,
     client: Client,
     users: UserMap,
     ids: KernelIds,
@@ -81,29 +82,23 @@ pub(crate) struct Coherence {
     watch_decided: Notify,
     runtime: tokio::runtime::Handle,
     notifier: OnceLock<Notifier>,
-    /// Whether notices are still sent. Read-locked for the duration of each send.
-    notices_enabled: RwLock<bool>,
+    notices: NoticeSenders,
     /// The time of the last probe of the leader.
     last_probe: Mutex<Instant>,
-    names: mpsc::Sender<KernelNotice>,
-    pages: mpsc::Sender<KernelNotice>,
-    evicted: mpsc::Sender<KernelNotice>,
     _stop: DropGuard,
 }
 
 impl Coherence {
-    /// Starts listening for changes, and returns the queues for [`Self::serve`]. Must be called on a runtime.
+    /// Starts listening for changes. Must be called on a runtime.
     pub(crate) fn new(
         client: &Client,
         users: UserMap,
         (ids, root_ancestors): (KernelIds, Vec<InodeId>),
         lifetime: Duration,
-    ) -> (Arc<Self>, NoticeQueues) {
-        let (names, names_receiver) = mpsc::channel(QUEUE_CAPACITY);
-        let (pages, pages_receiver) = mpsc::channel(QUEUE_CAPACITY);
-        let (evicted, evicted_receiver) = mpsc::channel(QUEUE_CAPACITY);
+    ) -> Arc<Self> {
         let stop = CancellationToken::new();
-        let coherence = Arc::new(Self {
+        let coherence = Arc::new_cyclic(|this| Self {
+            this: this.clone(),
             client: client.clone(),
             users,
             ids,
@@ -116,11 +111,8 @@ impl Coherence {
             watch_decided: Notify::new(),
             runtime: tokio::runtime::Handle::current(),
             notifier: OnceLock::new(),
-            notices_enabled: RwLock::new(true),
+            notices: NoticeSenders::default(),
             last_probe: Mutex::new(Instant::now()),
-            names,
-            pages,
-            evicted,
             _stop: stop.clone().drop_guard(),
         });
         let listener = listen(Arc::downgrade(&coherence), coherence.watcher.clone());
@@ -132,26 +124,12 @@ impl Coherence {
                 () = yielder => {}
             }
         });
-        (coherence, NoticeQueues { names: names_receiver, pages: pages_receiver, evicted: evicted_receiver })
+        coherence
     }
 
-    /// Starts the threads that send invalidations to the kernel.
-    pub(crate) fn serve(self: &Arc<Self>, notifier: Notifier, notices: NoticeQueues) -> std::io::Result<()> {
-        let NoticeQueues { names, pages, evicted } = notices;
-        for (name, receiver) in [("fuse-names", names), ("fuse-pages", pages), ("fuse-room", evicted)] {
-            let notifier = notifier.clone();
-            let coherence = Arc::downgrade(self);
-            let run = move || send_notices(receiver, &notifier, &coherence);
-            std::thread::Builder::new().name(name.to_owned()).spawn(run)?;
-        }
+    /// Sets the channel for invalidations. Must be called before the first request is served.
+    pub(crate) fn set_notifier(&self, notifier: Notifier) {
         self.notifier.get_or_init(|| notifier);
-        Ok(())
-    }
-
-    /// Waits for the notices in flight, and discards all later ones. During a handover, a notice could block on a
-    /// request that only the successor will serve.
-    pub(crate) fn stop_notices(&self) {
-        *self.notices_enabled.write() = false;
     }
 
     fn lock(&self) -> MutexGuard<'_, CacheState> {
@@ -193,24 +171,6 @@ impl Coherence {
     /// Returns whether a name is known to refer to something other than a directory.
     pub(crate) fn is_file(&self, key: &DentryKey) -> bool {
         self.lock().is_file(key)
-    }
-
-    /// Queues notices in the background, preserving their order (invariant 4).
-    fn notify_later(&self, queue: &mpsc::Sender<KernelNotice>, notices: Vec<KernelNotice>) {
-        let queue = queue.clone();
-        self.runtime.spawn(async move {
-            for notice in notices {
-                // The queue closes at unmount.
-                if queue.send(notice).await.is_err() {
-                    return;
-                }
-            }
-        });
-    }
-
-    /// Records that the kernel has dropped an evicted name.
-    fn finish_eviction(&self) {
-        self.lock().pending_evictions -= 1;
     }
 
     /// Probes the leader, at most once a second. Call it when serving from a cache: a mount that sends no requests
@@ -332,9 +292,7 @@ impl Coherence {
     /// answered.
     pub(crate) fn invalidate_pages(&self, inode: InodeId) {
         self.invalidate_attributes(inode);
-        let pages = self.pages.clone();
-        // The queue closes at unmount.
-        self.runtime.spawn(async move { drop(pages.send(KernelNotice::Pages(inode)).await) });
+        self.notify([KernelNotice::Pages(inode)]);
     }
 
     /// Invalidates attributes synchronously. Unlike for names and pages, this waits for no request.
@@ -349,35 +307,22 @@ impl Coherence {
         }
     }
 
-    fn unwatch(&self, directory: InodeId) {
-        // The directory was used again after its eviction.
-        if self.lock().directories.contains_key(&directory) {
-            return;
-        }
+    fn unwatch(&self, inode: InodeId) {
         let watcher = self.watcher.clone();
         self.runtime.spawn(async move {
-            if let Err(error) = watcher.unwatch(directory).await {
-                debug!(%directory, %error, "cannot stop watching a directory");
+            if let Err(error) = watcher.unwatch(inode).await {
+                debug!(%inode, %error, "cannot end a watch");
             }
         });
     }
 
-    async fn handle_event(&self, event: Event) {
+    fn handle_event(&self, event: Event) {
         let invalidations = match event {
             Event::Changed(notification) => self.lock().apply_change(notification),
             Event::Everything => self.lock().invalidate_all(),
         };
         self.invalidate_kernel_attributes(invalidations.attributes);
-        for notice in invalidations.names {
-            if self.names.send(notice).await.is_err() {
-                return;
-            }
-        }
-        for inode in invalidations.pages {
-            if self.pages.send(KernelNotice::Pages(inode)).await.is_err() {
-                return;
-            }
-        }
+        self.notify(invalidations.names.into_iter().chain(invalidations.pages.into_iter().map(KernelNotice::Pages)));
     }
 }
 
@@ -413,6 +358,6 @@ fn kernel_release() -> String {
 async fn listen(coherence: Weak<Coherence>, watcher: Arc<Watcher>) {
     while let Some(event) = watcher.next().await {
         let Some(coherence) = coherence.upgrade() else { return };
-        coherence.handle_event(event).await;
+        coherence.handle_event(event);
     }
 }

@@ -1,64 +1,105 @@
-//! Sends invalidations of names and pages to the kernel.
+//! Sends invalidations of names and pages to the kernel. Each blocks until the requests on its inode have finished.
 
 use std::ffi::OsStr;
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
-use std::sync::Weak;
 
 use fuser::{INodeNo, Notifier};
-use tokio::sync::mpsc;
+use nonpoison::{Mutex, RwLock};
+use tokio::sync::watch;
 use tracing::debug;
 
 use super::Coherence;
 use super::invalidation::KernelNotice;
+use super::notice_queue::{NoticeBatch, NoticeQueue};
 
-/// The capacity of each queue of notices.
-pub(super) const QUEUE_CAPACITY: usize = 1 << 12;
+/// The maximum number of threads that send notices, and thus of blocked inodes that delay no others.
+const MAX_SENDERS: usize = 64;
 
-/// The receiving ends of the queues, which [`Coherence::serve`] drains.
-#[derive(Debug)]
-pub(crate) struct NoticeQueues {
-    pub(super) names: mpsc::Receiver<KernelNotice>,
-    pub(super) pages: mpsc::Receiver<KernelNotice>,
-    /// Evictions, which come in batches so large that they would delay other invalidations.
-    pub(super) evicted: mpsc::Receiver<KernelNotice>,
+/// The queued notices and the threads that send them.
+#[derive(Debug, Default)]
+pub(super) struct NoticeSenders {
+    state: Mutex<SenderState>,
+    /// The value of [`NoticeQueue::progress`].
+    progress: watch::Sender<u64>,
+    /// Whether notices are discarded. Read-locked for the duration of each send.
+    is_stopped: RwLock<bool>,
 }
 
-/// Sends notices to the kernel until unmount. Each blocks until the requests on its inode have finished.
-pub(super) fn send_notices(
-    mut notices: mpsc::Receiver<KernelNotice>,
-    notifier: &Notifier,
-    coherence: &Weak<Coherence>,
-) {
-    while let Some(notice) = notices.blocking_recv() {
-        let Some(coherence) = coherence.upgrade() else { return };
-        let notices_enabled = coherence.notices_enabled.read();
-        if !*notices_enabled {
-            continue;
+#[derive(Debug, Default)]
+struct SenderState {
+    queue: NoticeQueue,
+    senders: usize,
+}
+
+impl NoticeSenders {
+    /// Finishes a sender's previous batch and returns its next one. After `None`, the sender must end.
+    fn next_batch(&self, previous: Option<NoticeBatch>) -> Option<NoticeBatch> {
+        let mut state = self.state.lock();
+        if let Some(batch) = previous {
+            state.queue.finish(&batch);
+            self.progress.send_replace(state.queue.progress());
         }
-        let ids = coherence.ids;
-        let result = match &notice {
-            KernelNotice::Name(key) => {
+        let next = state.queue.take();
+        state.senders -= usize::from(next.is_none());
+        next
+    }
+}
+
+impl Coherence {
+    /// Queues notices without waiting.
+    pub(super) fn notify(&self, notices: impl IntoIterator<Item = KernelNotice>) {
+        let mut state = self.notices.state.lock();
+        notices.into_iter().for_each(|notice| state.queue.push(notice));
+        let new_senders = state.queue.concurrency().min(MAX_SENDERS).saturating_sub(state.senders);
+        state.senders += new_senders;
+        drop(state);
+        for coherence in (0..new_senders).filter_map(|_| self.this.upgrade()) {
+            self.runtime.spawn_blocking(move || coherence.send_notices());
+        }
+    }
+
+    /// Waits for the notices in flight, and discards all later ones. During a handover, a notice could block on a
+    /// request that only the successor will serve.
+    pub(crate) fn stop_notices(&self) {
+        *self.notices.is_stopped.write() = true;
+    }
+
+    fn send_notices(&self) {
+        let mut previous = None;
+        while let Some(mut batch) = self.notices.next_batch(previous) {
+            for notice in batch.drain() {
+                let is_stopped = self.notices.is_stopped.read();
+                if let Some(notifier) = self.notifier.get().filter(|_| !*is_stopped)
+                    && let Err(error) = self.send_notice(notifier, &notice)
+                    // A directory that is in use cannot be dropped, but the kernel looks it up again anyway.
+                    && !matches!(error.raw_os_error(), Some(libc::ENOTEMPTY | libc::EBUSY | libc::ENOTDIR))
+                {
+                    debug!(?notice, %error, "the file system is unmounted");
+                }
+            }
+            previous = Some(batch);
+        }
+    }
+
+    fn send_notice(&self, notifier: &Notifier, notice: &KernelNotice) -> io::Result<()> {
+        let ids = self.ids;
+        match notice {
+            KernelNotice::Name(key) | KernelNotice::UntrackedName(key) => {
                 expire_dentry(notifier, ids.to_kernel(key.directory), OsStr::from_bytes(&key.name))
             }
             KernelNotice::Pages(inode) => notifier.inval_inode(ids.to_kernel(*inode), 0, 0),
             KernelNotice::Evicted(key, inode) => {
                 let result = expire_dentry(notifier, ids.to_kernel(key.directory), OsStr::from_bytes(&key.name));
-                coherence.finish_eviction();
+                self.state.lock().pending_evictions -= 1;
                 result.and_then(|()| notifier.inval_inode(ids.to_kernel(*inode), -1, 0))
             }
             KernelNotice::Unwatch(directory) => {
-                coherence.unwatch(*directory);
+                // The directory may have been used again after its eviction.
+                if !self.state.lock().directories.contains_key(directory) {
+                    self.unwatch(*directory);
+                }
                 Ok(())
-            }
-        };
-        match result {
-            Ok(()) => {}
-            // A directory that is in use cannot be dropped, but the kernel looks it up again anyway.
-            Err(error) if matches!(error.raw_os_error(), Some(libc::ENOTEMPTY | libc::EBUSY | libc::ENOTDIR)) => {}
-            Err(error) => {
-                debug!(?notice, %error, "the file system is unmounted");
-                return;
             }
         }
     }

@@ -99,7 +99,7 @@ impl Coherence {
     fn evict_names(&self, state: &mut CacheState) {
         let notices = state.evict_oldest();
         if !notices.is_empty() {
-            self.notify_later(&self.evicted, notices);
+            self.notify(notices);
         }
     }
 }

@@ -135,7 +135,7 @@ impl Coherence {
         let mut invalidations = state.end_watch(directory);
         invalidations.names.push(KernelNotice::Unwatch(directory));
         self.invalidate_kernel_attributes(invalidations.attributes);
-        self.notify_later(&self.names, invalidations.names);
+        self.notify(invalidations.names);
     }
 }
 

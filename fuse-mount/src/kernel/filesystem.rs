@@ -220,9 +220,14 @@ impl fuser::Filesystem for MountedFilesystem {
             // The rename may have happened even if it returned an error.
             coherence.record_move(&keys);
             tree.files.holds.record_removal();
+            let [from, to] = keys;
             if result.is_err() {
-                let [_, to] = keys;
                 coherence.creation_failed(to);
+            } else {
+                coherence.record_rename_target(to);
+                if flags.contains(RenameFlags::RENAME_EXCHANGE) {
+                    coherence.record_rename_target(from);
+                }
             }
             result
         });

@@ -75,7 +75,9 @@ fn change(names: &[&str], children: &[(InodeId, bool)]) -> Changed {
 
 fn names(invalidations: &Invalidations) -> Vec<String> {
     let name = |notice: &KernelNotice| match notice {
-        KernelNotice::Name(key) => String::from_utf8(key.name.clone()).expect("valid UTF-8"),
+        KernelNotice::Name(key) | KernelNotice::UntrackedName(key) => {
+            String::from_utf8(key.name.clone()).expect("valid UTF-8")
+        }
         other => panic!("expected a name notice, got {other:?}"),
     };
     invalidations.names.iter().map(name).collect()
