@@ -30,6 +30,10 @@ pub(super) struct CacheState {
     pub(super) clock: u64,
     /// The clock when all caches were last invalidated.
     pub(super) last_full_invalidation: u64,
+    /// Whether notifications may be missing, because the leader has not answered a recent probe (invariant 7).
+    pub(super) has_lease_lapsed: bool,
+    /// Whether a request has used the caches since the lease task last cleared this.
+    pub(super) is_used: bool,
     /// The clock when this mount last changed any extended attribute. A mount is not notified of its own changes.
     pub(super) last_xattr_change: u64,
     /// The clock when this mount last removed or renamed any entry.
@@ -171,7 +175,12 @@ impl CacheState {
         let watch = self.directories.get(&directory);
         let is_watched = watch
             .is_some_and(|watch| watch.since.is_some_and(|since| since <= ticket.0) && watch.last_change <= ticket.0);
-        is_watched && self.last_full_invalidation <= ticket.0
+        is_watched && self.has_all_notifications(ticket)
+    }
+
+    /// Returns whether no notification has been missed since `ticket`, as far as the lease can tell.
+    const fn has_all_notifications(&self, ticket: CacheTicket) -> bool {
+        !self.has_lease_lapsed && self.last_full_invalidation <= ticket.0
     }
 
     /// Returns whether an inode has been watched through its directory, without a notification, since `ticket`
@@ -181,7 +190,7 @@ impl CacheState {
         let since = self.directories.get(&node.directory).and_then(|watch| watch.since);
         since.is_some_and(|since| since <= ticket.0)
             && node.last_change <= ticket.0
-            && self.last_full_invalidation <= ticket.0
+            && self.has_all_notifications(ticket)
     }
 
     /// Returns whether a notification, or the loss of notifications, has invalidated the pages of a file since `ticket`.
@@ -340,6 +349,7 @@ impl CacheState {
     pub(super) fn has_no_xattrs(&self, inode: InodeId) -> bool {
         self.nodes
             .get(&inode)
+            .filter(|_| !self.has_lease_lapsed)
             .and_then(|node| node.cached_attributes)
             .is_some_and(|cached_attributes| cached_attributes.has_no_xattrs)
     }

@@ -14,12 +14,16 @@
 //!    the least recently used directories are evicted. While all directories are in use, no further one is watched.
 //! 6. For a directory that this mount created and no other client has changed, the recorded names include all that
 //!    exist.
+//! 7. Watches count only under a lease, which each answered probe of the leader renews. If it expires while the kernel may
+//!    have long lifetimes, everything is invalidated.
 
 mod absent;
 mod cache_state;
 mod change_log;
 mod dentry_key;
+mod events;
 mod invalidation;
+mod lease;
 mod listing;
 mod local_changes;
 mod locator;
@@ -36,7 +40,7 @@ mod watches;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
-use client::{Ancestors, Client, Event, Watcher};
+use client::{Ancestors, Client, Watcher};
 use fuser::{INodeNo, Notifier};
 use nonpoison::{Mutex, MutexGuard};
 use tokio::sync::Notify;
@@ -48,7 +52,9 @@ use write_back::{Actor, AttributeCache};
 
 use cache_state::CacheState;
 pub(crate) use dentry_key::DentryKey;
+use events::listen;
 use invalidation::KernelNotice;
+use lease::LeaseKeeper;
 pub(crate) use listing::CompleteListing;
 use notices::NoticeSenders;
 use watches::yield_idle;
@@ -56,8 +62,6 @@ use watches::yield_idle;
 use crate::model::attributes::KernelIds;
 use crate::model::users::UserMap;
 
-/// The minimum interval between probes of the leader while requests are served from caches.
-const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of ancestors that are checked for quotas.
 const MAX_ANCESTORS: usize = 256;
 /// The cache lifetime of unwatched entries, unless `attr_timeout` is shorter.
@@ -83,8 +87,10 @@ pub(crate) struct Coherence {
     runtime: tokio::runtime::Handle,
     notifier: OnceLock<Notifier>,
     notices: NoticeSenders,
-    /// The time of the last probe of the leader.
-    last_probe: Mutex<Instant>,
+    /// Held from the taking of an event until its notices are queued. It is locked before `state`.
+    event_order: Mutex<()>,
+    /// Notified at the first use of the caches without a lease.
+    lease_wanted: Arc<Notify>,
     _stop: DropGuard,
 }
 
@@ -112,14 +118,18 @@ impl Coherence {
             runtime: tokio::runtime::Handle::current(),
             notifier: OnceLock::new(),
             notices: NoticeSenders::default(),
-            last_probe: Mutex::new(Instant::now()),
+            event_order: Mutex::default(),
+            lease_wanted: Arc::default(),
             _stop: stop.clone().drop_guard(),
         });
         let listener = listen(Arc::downgrade(&coherence), coherence.watcher.clone());
         let yielder = yield_idle(Arc::downgrade(&coherence), coherence.watcher.clone());
+        let lease_keeper = LeaseKeeper::new(&coherence).run();
+        let needs_lease = coherence.long_ttl > coherence.short_ttl;
         tokio::spawn(async move {
             tokio::select! {
                 () = stop.cancelled() => {}
+                () = lease_keeper, if needs_lease => {}
                 () = listener => {}
                 () = yielder => {}
             }
@@ -132,8 +142,14 @@ impl Coherence {
         self.notifier.get_or_init(|| notifier);
     }
 
+    /// Locks the state for a request, which counts as a use of the caches. Background work locks `state` directly, so that
+    /// an idle mount stops probing.
     fn lock(&self) -> MutexGuard<'_, CacheState> {
-        self.state.lock()
+        let mut state = self.state.lock();
+        if !std::mem::replace(&mut state.is_used, true) && state.has_lease_lapsed {
+            self.lease_wanted.notify_one();
+        }
+        state
     }
 
     fn actor_for(&self, directory: InodeId) -> Actor {
@@ -163,7 +179,9 @@ impl Coherence {
 
     /// Returns whether a name is valid and known not to exist.
     pub(crate) fn is_absent(&self, key: &DentryKey) -> bool {
-        self.lock().own_directories.is_absent(key)
+        let state = self.lock();
+        !state.has_lease_lapsed
+            && state.own_directories.is_absent(key)
             && Name::new(&key.name).is_ok()
             && key.name != SNAPSHOT_DIRECTORY.as_bytes()
     }
@@ -171,19 +189,6 @@ impl Coherence {
     /// Returns whether a name is known to refer to something other than a directory.
     pub(crate) fn is_file(&self, key: &DentryKey) -> bool {
         self.lock().is_file(key)
-    }
-
-    /// Probes the leader, at most once a second. Call it when serving from a cache: a mount that sends no requests
-    /// would be slow to notice that notifications have stopped.
-    pub(crate) fn probe(&self) {
-        let now = Instant::now();
-        let mut last_probe = self.last_probe.lock();
-        if now.duration_since(*last_probe) >= PROBE_INTERVAL {
-            *last_probe = now;
-            let client = self.client.clone();
-            // A failure surfaces as the loss of the connection.
-            self.runtime.spawn(async move { client.probe().await });
-        }
     }
 
     /// Returns whether there was neither a notification nor a local change of the attributes since `ticket`.
@@ -201,7 +206,8 @@ impl Coherence {
     /// Returns whether a directory is watched and known to have no access ACL. Unlike [`Self::has_no_xattrs`], this
     /// needs no tracked name, which the mounted directory lacks.
     pub(crate) fn has_no_access_acl(&self, directory: InodeId) -> bool {
-        self.lock().directories.get(&directory).is_some_and(|watch| watch.has_no_access_acl)
+        let state = self.lock();
+        !state.has_lease_lapsed && state.directories.get(&directory).is_some_and(|watch| watch.has_no_access_acl)
     }
 
     /// Records that the kernel has received a complete listing.
@@ -232,7 +238,7 @@ impl Coherence {
 
     /// Subtracts `lookups` from the count of an inode. Returns whether the kernel still holds it.
     pub(crate) fn forget(&self, inode: INodeNo, lookups: u64) -> bool {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let inode = self.ids.to_inode(inode);
         state.forget(inode, lookups);
         state.lookups.contains_key(&inode)
@@ -315,15 +321,6 @@ impl Coherence {
             }
         });
     }
-
-    fn handle_event(&self, event: Event) {
-        let invalidations = match event {
-            Event::Changed(notification) => self.lock().apply_change(notification),
-            Event::Everything => self.lock().invalidate_all(),
-        };
-        self.invalidate_kernel_attributes(invalidations.attributes);
-        self.notify(invalidations.names.into_iter().chain(invalidations.pages.into_iter().map(KernelNotice::Pages)));
-    }
 }
 
 impl AttributeCache for Coherence {
@@ -352,12 +349,4 @@ impl AttributeCache for Coherence {
 /// Returns the kernel's release, or an empty string if it is unknown.
 fn kernel_release() -> String {
     std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default()
-}
-
-/// Applies notifications until the client is closed or the mount is dropped.
-async fn listen(coherence: Weak<Coherence>, watcher: Arc<Watcher>) {
-    while let Some(event) = watcher.next().await {
-        let Some(coherence) = coherence.upgrade() else { return };
-        coherence.handle_event(event);
-    }
 }

@@ -35,15 +35,8 @@ impl Coherence {
 
     /// Returns the attributes of a name that was prefetched, at most once.
     pub(crate) fn take_prefetched(&self, key: &DentryKey) -> Option<Attributes> {
-        let attributes = {
-            let mut state = self.lock();
-            state
-                .prefetched
-                .take(key, Instant::now())
-                .filter(|attributes| !state.lookups.contains_key(&attributes.inode))?
-        };
-        self.probe();
-        Some(attributes)
+        let mut state = self.lock();
+        state.prefetched.take(key, Instant::now()).filter(|attributes| !state.lookups.contains_key(&attributes.inode))
     }
 
     /// Lists the next page of a watched directory with the rights of `client`, if enough lookups have missed.

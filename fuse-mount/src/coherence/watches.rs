@@ -144,7 +144,7 @@ pub(super) async fn yield_idle(coherence: Weak<Coherence>, watcher: Arc<Watcher>
     loop {
         let directory = watcher.wanted().await;
         let Some(coherence) = coherence.upgrade() else { return };
-        let mut state = coherence.lock();
+        let mut state = coherence.state.lock();
         if state.directories.get(&directory).is_some_and(|watch_state| is_idle(watch_state, Instant::now())) {
             coherence.end_watch(&mut state, directory);
         }

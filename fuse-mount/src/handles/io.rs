@@ -47,7 +47,6 @@ impl FileTable {
         let (attributes, ticket) = self.cached_attributes(inode)?;
         // The existing registration protects the data against a concurrent removal.
         let hold = self.holds.reopen(inode)?;
-        self.coherence.probe();
         Some(self.open(attributes, (None, Some(ticket)), flags, inode, (actor.clone(), hold)))
     }
 

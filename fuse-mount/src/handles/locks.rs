@@ -13,13 +13,13 @@ use client::{Client, LockFamily, LockGrant, LockKind, LockRequest};
 use fuser::Errno;
 use futures::FutureExt as _;
 use nonpoison::{Mutex, MutexGuard};
-use rustix::time::{ClockId, clock_gettime};
 use tracing::{debug, warn};
 use types::{Code, InodeId, SessionId};
 use write_back::{Actor, AttributeCache as _, BufferedFile};
 
 use crate::coherence::Coherence;
 use crate::handles::closing::ClosingHandles;
+use crate::model::clock::time_since_boot;
 use crate::model::errno::FuseError;
 use crate::model::signals;
 
@@ -97,10 +97,6 @@ impl Ranges {
         self.remove(first, last);
         self.0.push((first, last));
     }
-}
-
-fn time_since_boot() -> Duration {
-    clock_gettime(ClockId::Boottime).try_into().expect("CLOCK_BOOTTIME is not negative")
 }
 
 impl LockManager {

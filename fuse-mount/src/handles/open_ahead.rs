@@ -87,7 +87,6 @@ impl OpenAhead {
         }
         let content = if file.reader.is_inline() { u32::try_from(file.size).ok()? } else { 0 };
         let memory = self.open_memory.clone().try_acquire_many_owned(content).ok()?;
-        self.coherence.probe();
         Some((file.reader.duplicate(), file.ticket, memory))
     }
 

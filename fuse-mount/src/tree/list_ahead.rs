@@ -51,9 +51,7 @@ impl ListAhead {
         };
         let window = self.coherence.siblings_from(inode, WINDOW);
         self.directories.advance(user, &window, is_current, |sibling| self.fetch(client, sibling));
-        let directory = self.directories.get(user, inode).await.filter(|directory| is_current(directory))?;
-        self.coherence.probe();
-        Some(directory)
+        self.directories.get(user, inode).await.filter(|directory| is_current(directory))
     }
 
     /// Prefetches the subdirectories that a user has just listed, beginning with `first`.
@@ -65,7 +63,6 @@ impl ListAhead {
     /// Returns the attributes of a directory if they were prefetched and are unchanged.
     pub(super) async fn attributes(&self, user: &User, inode: InodeId) -> Option<Attributes> {
         let directory = self.directories.get(user, inode).await?;
-        self.coherence.probe();
         self.coherence.is_directory_unchanged(inode, directory.ticket).then(|| directory.attributes.clone())
     }
 

@@ -128,7 +128,6 @@ impl OpenDirectories {
         let page = self.suspended.lock().iter().find_map(|(reader, page)| {
             (reader == user && page.directory == directory && page.index_of(offset).is_some()).then(|| page.clone())
         })?;
-        self.coherence.probe();
         page.is_unchanged(&self.coherence).then_some(page)
     }
 }

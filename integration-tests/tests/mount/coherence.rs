@@ -102,6 +102,8 @@ fn until_cached(mount: &TestMount, path: &Path) -> Result<()> {
             ensure!(result.is_ok() == exists, "{} has an inconsistent cache entry", path.display());
             return Ok(());
         }
+        // The lease has expired during the pause. The next round must begin after the resulting invalidation.
+        std::thread::sleep(UNWATCHED_TTL);
     }
     bail!("the kernel does not cache {}", path.display())
 }

@@ -460,3 +460,19 @@ fn entry_kind_is_known_while_it_is_tracked() {
     state.apply_change(change(&["f"], &[]));
     assert!(!state.is_file(&key("f")));
 }
+
+/// Checks invariant 7.
+#[test]
+fn caches_are_kept_but_not_used_without_a_lease() {
+    let mut state = state_watching(&[DIRECTORY]);
+    let ticket = now(&state);
+    assert_eq!(grant(&mut state, ticket, &key("f"), &file()), (true, true));
+    let is_usable = |state: &CacheState| {
+        [state.is_current(DIRECTORY, ticket), state.is_fresh(FILE, ticket), state.has_no_xattrs(FILE)]
+    };
+    state.has_lease_lapsed = true;
+    assert_eq!(is_usable(&state), [false; 3]);
+    assert_eq!(grant(&mut state, ticket, &key("f"), &file()), (false, false));
+    state.has_lease_lapsed = false;
+    assert_eq!(is_usable(&state), [true; 3]);
+}

@@ -1,0 +1,54 @@
+//! Applies the notifications of the leader.
+
+use std::future::{Future as _, poll_fn};
+use std::pin::pin;
+use std::sync::{Arc, Weak};
+use std::task::{Poll, ready};
+
+use client::{Event, Watcher};
+use nonpoison::MutexGuard;
+
+use super::Coherence;
+use super::invalidation::{Invalidations, KernelNotice};
+
+impl Coherence {
+    /// Applies all notifications that the client has received. Further ones wait until the guard is dropped.
+    pub(super) fn apply_arrived_events(&self) -> MutexGuard<'_, ()> {
+        let order = self.event_order.lock();
+        self.watcher.take_events().into_iter().for_each(|event| self.handle_event(event));
+        order
+    }
+
+    /// Applies an event. The caller must hold `event_order`.
+    pub(super) fn handle_event(&self, event: Event) {
+        let invalidations = match event {
+            Event::Changed(notification) => self.state.lock().apply_change(notification),
+            Event::Everything => self.state.lock().invalidate_all(),
+        };
+        self.invalidate(invalidations);
+    }
+
+    /// Invalidates attributes at once, and queues the notices for names and pages.
+    pub(super) fn invalidate(&self, Invalidations { attributes, names, pages }: Invalidations) {
+        self.invalidate_kernel_attributes(attributes);
+        self.notify(names.into_iter().chain(pages.into_iter().map(KernelNotice::Pages)));
+    }
+}
+
+/// Applies notifications as they arrive, until the client is closed or the mount is dropped.
+pub(super) async fn listen(coherence: Weak<Coherence>, watcher: Arc<Watcher>) {
+    loop {
+        let mut next = pin!(watcher.next());
+        let applied = poll_fn(|context| {
+            let Some(coherence) = coherence.upgrade() else { return Poll::Ready(None) };
+            // An event is taken and applied under one lock, or else `apply_arrived_events` could miss it.
+            let _order = coherence.event_order.lock();
+            Poll::Ready(ready!(next.as_mut().poll(context)).map(|event| coherence.handle_event(event)))
+        });
+        if applied.await.is_none() {
+            return;
+        }
+        // A steady flow of events must not starve the lease, which shares this task.
+        tokio::task::consume_budget().await;
+    }
+}
