@@ -7,7 +7,7 @@ use std::time::Instant;
 use client::{Attributes, Entry, Kind};
 use tracing::debug;
 use types::{InodeId, WATCHED_NAMES};
-use write_back::CacheTicket;
+use write_back::{Actor, CacheTicket};
 
 use super::absent::ExpiringDentries;
 use super::change_log::ChangeLog;
@@ -51,6 +51,8 @@ pub(super) struct CacheState {
     pub(super) quotas_by_number: HashMap<InodeId, Vec<InodeId>>,
     /// The inodes whose names were granted the long lifetime.
     pub(super) nodes: HashMap<InodeId, TrackedInode>,
+    /// The files that have a handle, and thus may be mapped.
+    pub(super) open_files: HashMap<InodeId, OpenFile>,
     /// The number of tracked names, over all directories.
     pub(super) name_count: usize,
     /// The number of evicted names whose invalidation is still queued.
@@ -143,6 +145,8 @@ pub(super) struct TrackedInode {
     sequence: u64,
     pub(super) directory: InodeId,
     pub(super) name: Arc<[u8]>,
+    /// The ticket of its first lookup, since which its directory has reported all its changes.
+    pub(super) tracked_since: u64,
     /// The clock at its last notification; initially, the ticket of its lookup.
     pub(super) last_change: u64,
     /// The attributes that were granted the long lifetime; `None` after an invalidation.
@@ -154,6 +158,36 @@ pub(super) struct TrackedInode {
     is_directory: bool,
     /// The clock when this mount last began or ended a change of its attributes.
     last_local_change: u64,
+}
+
+/// A file that has a handle.
+#[derive(Debug)]
+pub(super) struct OpenFile {
+    /// The user who opened it first, and on whose behalf it is watched.
+    pub(super) actor: Actor,
+    /// The clock when it got its first handle.
+    pub(super) opened_at: u64,
+    /// Whether it has too many names for directories to report its changes.
+    pub(super) has_many_names: bool,
+    pub(super) watch: FileWatch,
+}
+
+/// The state of the watch that an open file needs if its directory does not cover it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum FileWatch {
+    None,
+    /// The watch is requested from this time on.
+    Due(Instant),
+    Requested,
+    Active,
+    /// The file has no name, and cannot be watched. Temporary files keep their pages all the same.
+    Removed,
+}
+
+impl FileWatch {
+    pub(super) const fn is_registered(self) -> bool {
+        matches!(self, Self::Requested | Self::Active)
+    }
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -243,6 +277,7 @@ impl CacheState {
                 sequence,
                 directory,
                 name,
+                tracked_since: ticket.0,
                 last_change: ticket.0,
                 cached_attributes: None,
                 pages: false,

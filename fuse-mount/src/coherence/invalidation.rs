@@ -38,18 +38,18 @@ impl Invalidations {
 impl CacheState {
     /// Applies a change notification, and returns the invalidations that it requires.
     pub(super) fn apply_change(&mut self, notification: Changed) -> Invalidations {
-        let Changed { inode: directory, names, attributes, content, children } = notification;
+        let Changed { inode: watched, names, attributes, content, children } = notification;
         self.clock += 1;
         let clock = self.clock;
         let mut invalidations = Invalidations::default();
-        if let Some(watch) = self.directories.get_mut(&directory) {
+        if let Some(watch) = self.directories.get_mut(&watched) {
             watch.last_change = clock;
         }
         if !names.is_empty() {
-            self.own_directories.untrack(directory);
+            self.own_directories.untrack(watched);
         }
         for name in names {
-            let key = DentryKey { directory, name };
+            let key = DentryKey { directory: watched, name };
             let inode = self.remove_name(&key);
             let was_absent = self.negative_dentries.remove_name(&key);
             let was_renamed = self.renamed_dentries.remove_name(&key);
@@ -62,8 +62,12 @@ impl CacheState {
             });
         }
         if attributes || content {
-            invalidations.attributes.push(directory);
-            self.clear_attributes(directory);
+            invalidations.attributes.push(watched);
+            self.clear_attributes(watched);
+        }
+        if content && self.open_files.contains_key(&watched) {
+            self.content_changes.record(watched, clock);
+            invalidations.pages.push(watched);
         }
         for child in children {
             self.no_xattr_cache.forget(child.inode);
@@ -95,7 +99,18 @@ impl CacheState {
             self.clear_attributes(directory);
             invalidations.append(self.remove_names(directory));
         }
+        invalidations.attributes.extend(self.open_files.keys());
+        invalidations.pages.extend(self.open_files.keys());
         invalidations
+    }
+
+    /// Invalidates the attributes, pages and block maps of files whose changes may not have been notified.
+    pub(super) fn invalidate_content(&mut self, files: Vec<InodeId>) -> Invalidations {
+        self.clock += 1;
+        for inode in &files {
+            self.content_changes.record(*inode, self.clock);
+        }
+        Invalidations { attributes: files.clone(), names: Vec::new(), pages: files }
     }
 
     /// Stops tracking all entries of a directory, and returns their invalidations.

@@ -16,6 +16,7 @@
 //!    exist.
 //! 7. Watches count only under a lease, which each answered probe of the leader renews. If it expires while the kernel may
 //!    have long lifetimes, everything is invalidated.
+//! 8. A file that stays open is watched, through its directory or by itself. Otherwise it loses its pages each second.
 
 mod absent;
 mod cache_state;
@@ -29,6 +30,7 @@ mod local_changes;
 mod locator;
 mod notice_queue;
 mod notices;
+mod open_files;
 mod own;
 mod prefetch;
 mod prefetched;
@@ -57,6 +59,7 @@ use invalidation::KernelNotice;
 use lease::LeaseKeeper;
 pub(crate) use listing::CompleteListing;
 use notices::NoticeSenders;
+use open_files::watch_open_files;
 use watches::yield_idle;
 
 use crate::model::attributes::KernelIds;
@@ -124,6 +127,7 @@ impl Coherence {
         });
         let listener = listen(Arc::downgrade(&coherence), coherence.watcher.clone());
         let yielder = yield_idle(Arc::downgrade(&coherence), coherence.watcher.clone());
+        let file_watcher = watch_open_files(Arc::downgrade(&coherence));
         let lease_keeper = LeaseKeeper::new(&coherence).run();
         let needs_lease = coherence.long_ttl > coherence.short_ttl;
         tokio::spawn(async move {
@@ -132,6 +136,7 @@ impl Coherence {
                 () = lease_keeper, if needs_lease => {}
                 () = listener => {}
                 () = yielder => {}
+                () = file_watcher => {}
             }
         });
         coherence

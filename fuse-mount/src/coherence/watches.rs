@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use client::Watcher;
 use types::InodeId;
+use write_back::Actor;
 
 use super::cache_state::{CacheState, WatchedDirectory};
 use super::invalidation::KernelNotice;
@@ -87,14 +88,9 @@ impl Coherence {
             state.directories.insert(directory, WatchedDirectory::new(now));
         }
         let coherence = Arc::downgrade(self);
-        let watcher = self.watcher.clone();
         self.runtime.spawn(async move {
-            let Some(actor) = coherence.upgrade().map(|coherence| coherence.actor_for(directory)) else { return };
-            let result = match actor.user() {
-                Some(user) => watcher.watch_as(directory, user).await,
-                None => watcher.watch(directory).await,
-            };
             let Some(coherence) = coherence.upgrade() else { return };
+            let result = coherence.watch_as(directory, &coherence.actor_for(directory)).await;
             let (ticket, needs_listing) = {
                 let mut state = coherence.lock();
                 state.record_watch(directory, result);
@@ -106,6 +102,14 @@ impl Coherence {
                 coherence.lock().complete_own_directory(directory, ticket, listing);
             }
         });
+    }
+
+    /// Requests the watch of a file or directory with the rights of `actor`.
+    pub(super) async fn watch_as(&self, inode: InodeId, actor: &Actor) -> Result<(), client::Error> {
+        match actor.user() {
+            Some(user) => self.watcher.watch_as(inode, user).await,
+            None => self.watcher.watch(inode).await,
+        }
     }
 
     /// Evicts the least recently used idle directories, until a fixed share of the watches is free.

@@ -222,6 +222,7 @@ impl FileTable {
             let file = entry.file.upgrade().unwrap_or_else(|| self.write_back.open(attributes.clone()));
             if entry.handles == 0 {
                 file.clear_failure();
+                self.coherence.record_open(&attributes, &actor);
             }
             entry.file = Arc::downgrade(&file);
             entry.handles += 1;
@@ -312,6 +313,7 @@ impl FileTable {
         }
         if by_inode.get(&inode).is_some_and(|entry| entry.handles == 1) {
             open_file.file.close_journal();
+            self.coherence.record_close(inode);
         }
         drop(open_file);
         if let Some(entry) = by_inode.get_mut(&inode) {

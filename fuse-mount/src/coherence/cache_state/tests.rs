@@ -476,3 +476,38 @@ fn caches_are_kept_but_not_used_without_a_lease() {
     state.has_lease_lapsed = false;
     assert_eq!(is_usable(&state), [true; 3]);
 }
+
+fn open(state: &mut CacheState, inode: InodeId) {
+    let file =
+        OpenFile { actor: Actor::default(), opened_at: state.clock, has_many_names: false, watch: FileWatch::None };
+    state.open_files.insert(inode, file);
+}
+
+/// Checks invariant 8.
+#[test]
+fn open_file_gets_a_watch_when_its_directory_loses_it() {
+    let mut state = state_watching(&[DIRECTORY]);
+    let ticket = now(&state);
+    grant(&mut state, ticket, &key("f"), &file());
+    open(&mut state, FILE);
+    assert_eq!(state.unwatched_open_files(), []);
+    state.end_watch(DIRECTORY);
+    let time = Instant::now();
+    let requests = [0; 3].map(|_| state.sweep_open_files(time).to_watch.len());
+    assert_eq!(requests, [0, 1, 0]);
+    assert_eq!(state.apply_change(Changed { inode: FILE, content: true, ..change(&[], &[]) }).pages, [FILE]);
+    assert!(state.is_outdated(FILE, ticket));
+    assert_eq!(state.invalidate_all().pages, [FILE]);
+}
+
+/// Checks invariant 8.
+#[test]
+fn open_file_whose_watch_is_refused_loses_its_pages_until_the_retry() {
+    let mut state = state_watching(&[]);
+    open(&mut state, FILE);
+    let time = Instant::now();
+    let retry_at = time + Duration::from_secs(10);
+    state.open_files.get_mut(&FILE).expect("the file is open").watch = FileWatch::Due(retry_at);
+    assert_eq!(state.sweep_open_files(time).to_invalidate, [FILE]);
+    assert_eq!(state.sweep_open_files(retry_at).to_watch, [(FILE, Actor::default())]);
+}
