@@ -16,6 +16,7 @@ use super::invalidation::KernelNotice;
 use super::own::OwnDirectories;
 use super::prefetched::PrefetchedEntries;
 use super::recent::NoXattrCache;
+use super::short_lived::ShortLivedEntries;
 
 /// The maximum number of tracked names. Each takes about 300 bytes here, and more than a kilobyte in the kernel.
 pub(super) const MAX_NAMES: usize = 1 << 20;
@@ -30,6 +31,8 @@ pub(super) struct CacheState {
     pub(super) clock: u64,
     /// The clock when all caches were last invalidated.
     pub(super) last_full_invalidation: u64,
+    /// The clock when a lock was last granted. Older replies are not cached without a watch (invariant 9).
+    pub(super) last_lock_grant: u64,
     /// Whether notifications may be missing, because the leader has not answered a recent probe (invariant 7).
     pub(super) has_lease_lapsed: bool,
     /// Whether a request has used the caches since the lease task last cleared this.
@@ -67,6 +70,7 @@ pub(super) struct CacheState {
     pub(super) negative_dentries: ExpiringDentries,
     /// The targets of this mount's renames. The kernel moves a dentry together with its lifetime.
     pub(super) renamed_dentries: ExpiringDentries,
+    pub(super) short_lived: ShortLivedEntries,
     pub(super) own_directories: OwnDirectories,
     pub(super) prefetched: PrefetchedEntries,
     pub(super) no_xattr_cache: NoXattrCache,
@@ -227,9 +231,11 @@ impl CacheState {
             && self.has_all_notifications(ticket)
     }
 
-    /// Returns whether a notification, or the loss of notifications, has invalidated the pages of a file since `ticket`.
+    /// Returns whether a notification, the loss of notifications or a lock grant has invalidated unwatched content of a
+    /// file since `ticket`.
     pub(super) fn is_outdated(&self, inode: InodeId, ticket: CacheTicket) -> bool {
-        self.content_changes.has_changed(inode, ticket) || self.last_full_invalidation > ticket.0
+        self.content_changes.has_changed(inode, ticket)
+            || self.last_full_invalidation.max(self.last_lock_grant) > ticket.0
     }
 
     /// Records the reply to a lookup. Returns whether the name and the attributes, respectively, get the long lifetime.
@@ -362,7 +368,7 @@ impl CacheState {
 
     /// Records attributes that get only the short lifetime.
     fn record_short_lived(&mut self, ticket: CacheTicket, attributes: &Attributes, now: Instant) {
-        if self.reports_no_xattrs(ticket, attributes) {
+        if self.reports_no_xattrs(ticket, attributes) && self.last_lock_grant <= ticket.0 {
             self.no_xattr_cache.insert(attributes.inode, now);
         } else {
             self.no_xattr_cache.forget(attributes.inode);

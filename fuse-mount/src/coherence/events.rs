@@ -4,6 +4,7 @@ use std::future::{Future as _, poll_fn};
 use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::task::{Poll, ready};
+use std::time::Instant;
 
 use client::{Event, Watcher};
 use nonpoison::MutexGuard;
@@ -12,6 +13,22 @@ use super::Coherence;
 use super::invalidation::{Invalidations, KernelNotice};
 
 impl Coherence {
+    /// Waits until the kernel caches nothing that was replaced before the grant of a lock (invariant 9). The leader has
+    /// sent those notifications before the grant. A request that blocks an invalidated inode delays this.
+    pub(crate) async fn catch_up(&self) {
+        let overflow_ends_at = {
+            // A concurrent grant finds no entries left, and must then find their notices.
+            let _order = self.apply_arrived_events();
+            let (invalidations, overflow_ends_at) = self.lock().invalidate_unwatched(Instant::now());
+            self.invalidate(invalidations);
+            overflow_ends_at
+        };
+        self.flush_notices().await;
+        if let Some(ends_at) = overflow_ends_at {
+            tokio::time::sleep_until(ends_at.into()).await;
+        }
+    }
+
     /// Applies all notifications that the client has received. Further ones wait until the guard is dropped.
     pub(super) fn apply_arrived_events(&self) -> MutexGuard<'_, ()> {
         let order = self.event_order.lock();

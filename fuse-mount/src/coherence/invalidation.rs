@@ -1,5 +1,7 @@
 //! Derives the invalidations that a notification, or the loss of notifications, requires. It does no IO.
 
+use std::time::Instant;
+
 use client::Changed;
 use types::InodeId;
 
@@ -111,6 +113,20 @@ impl CacheState {
             self.content_changes.record(*inode, self.clock);
         }
         Invalidations { attributes: files.clone(), names: Vec::new(), pages: files }
+    }
+
+    /// Invalidates all that is cached without a watch, because a lock was granted (invariant 9). Also returns the time
+    /// until which the kernel may have entries that are not recorded.
+    pub(super) fn invalidate_unwatched(&mut self, now: Instant) -> (Invalidations, Option<Instant>) {
+        let mut invalidations = self.invalidate_content(self.unwatched_open_files());
+        self.last_lock_grant = self.clock;
+        self.no_xattr_cache.clear();
+        let (entries, overflow_ends_at) = self.short_lived.take(now);
+        for entry in entries {
+            invalidations.attributes.push(entry.inode);
+            invalidations.names.extend(entry.name.map(KernelNotice::Name));
+        }
+        (invalidations, overflow_ends_at)
     }
 
     /// Stops tracking all entries of a directory, and returns their invalidations.

@@ -17,6 +17,7 @@
 //! 7. Watches count only under a lease, which each answered probe of the leader renews. If it expires while the kernel may
 //!    have long lifetimes, everything is invalidated.
 //! 8. A file that stays open is watched, through its directory or by itself. Otherwise it loses its pages each second.
+//! 9. When a lock call returns, the kernel has all earlier invalidations, and nothing older that is not watched.
 
 mod absent;
 mod cache_state;
@@ -37,6 +38,7 @@ mod prefetched;
 mod recent;
 mod replies;
 mod scans;
+mod short_lived;
 mod watches;
 
 use std::sync::{Arc, OnceLock, Weak};

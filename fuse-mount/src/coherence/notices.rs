@@ -59,6 +59,13 @@ impl Coherence {
         }
     }
 
+    /// Waits until the notices that are queued so far have reached the kernel.
+    pub(super) async fn flush_notices(&self) {
+        let end = self.notices.state.lock().queue.end();
+        let mut progress = self.notices.progress.subscribe();
+        progress.wait_for(|progress| *progress >= end).await.map(drop).expect("the sender is a field of `self`");
+    }
+
     /// Waits for the notices in flight, and discards all later ones. During a handover, a notice could block on a
     /// request that only the successor will serve.
     pub(crate) fn stop_notices(&self) {

@@ -8,7 +8,11 @@ use nonpoison::MutexGuard;
 use types::InodeId;
 
 use super::cache_state::CacheState;
+use super::short_lived::ShortLivedEntry;
 use super::{CacheTicket, Coherence, DentryKey};
+
+/// The time by which the kernel may exceed a lifetime: it counts from its receipt of the reply, in timer ticks.
+const EXPIRY_MARGIN: Duration = Duration::from_millis(100);
 
 /// The times for which the kernel may cache the parts of a reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,7 +35,17 @@ impl Coherence {
             self.ensure_watch(&mut state, attributes.inode);
         }
         self.evict_names(&mut state);
-        reply(self.lifetimes(state.grant(ticket, key, attributes, Instant::now())));
+        reply(match state.grant(ticket, key, attributes, Instant::now()) {
+            (true, true) => Lifetimes { name: self.long_ttl, attributes: self.long_ttl },
+            (true, false) => Lifetimes {
+                name: self.long_ttl,
+                attributes: self.grant_short(&mut state, ticket, attributes.inode, None),
+            },
+            (false, _) => {
+                let lifetime = self.grant_short(&mut state, ticket, attributes.inode, Some(key.clone()));
+                Lifetimes { name: lifetime, attributes: lifetime }
+            }
+        });
     }
 
     /// Calls `reply` with the lifetime of a negative dentry, or with `None` if the kernel must not cache it.
@@ -73,7 +87,7 @@ impl Coherence {
             }
         }
         let is_long_lived = state.grant_attributes(ticket, attributes, Instant::now());
-        reply(if is_long_lived { self.long_ttl } else { self.short_ttl });
+        reply(if is_long_lived { self.long_ttl } else { self.grant_short(&mut state, ticket, attributes.inode, None) });
     }
 
     /// Calls `reply` with whether the kernel may keep its cached pages of a file that is being opened.
@@ -91,9 +105,23 @@ impl Coherence {
         reply(has_pages);
     }
 
-    fn lifetimes(&self, (name, attributes): (bool, bool)) -> Lifetimes {
-        let lifetime = |is_long_lived| if is_long_lived { self.long_ttl } else { self.short_ttl };
-        Lifetimes { name: lifetime(name), attributes: lifetime(attributes) }
+    /// Returns the lifetime of unwatched attributes and of their name, and records them for the next lock grant
+    /// (invariant 9).
+    fn grant_short(
+        &self,
+        state: &mut CacheState,
+        ticket: CacheTicket,
+        inode: InodeId,
+        name: Option<DentryKey>,
+    ) -> Duration {
+        if self.short_ttl.is_zero() || ticket.0 < state.last_lock_grant {
+            return Duration::ZERO;
+        }
+        let now = Instant::now();
+        state
+            .short_lived
+            .insert(ShortLivedEntry { inode, name, expires_at: now + self.short_ttl + EXPIRY_MARGIN }, now);
+        self.short_ttl
     }
 
     fn evict_names(&self, state: &mut CacheState) {
@@ -129,7 +157,8 @@ impl PendingReply<'_> {
         } else if is_long_lived {
             self.coherence.long_ttl
         } else {
-            self.coherence.short_ttl.saturating_sub(self.age)
+            let name = (!is_tracked).then_some(key);
+            self.coherence.grant_short(&mut self.state, self.ticket, attributes.inode, name).saturating_sub(self.age)
         }
     }
 

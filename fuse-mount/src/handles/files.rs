@@ -133,7 +133,7 @@ impl FileTable {
             open_ahead: OpenAhead::new(client.clone(), coherence.clone()),
             accesses: AccessTimeBuffer::new(client.clone(), options.access_times == AccessTimes::Strict),
             admission: WriteAdmission::new(client.clone(), coherence.clone(), outage.clone(), write_back.clone()),
-            locks: LockManager::new(client.clone(), coherence.clone()),
+            locks: LockManager::new(client.clone(), coherence.clone(), options.timeout),
             writers,
             write_back,
             client,

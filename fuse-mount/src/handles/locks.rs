@@ -50,6 +50,8 @@ pub(crate) struct LockManager {
     /// A client without a timeout. Releases must reach the cluster, however long an outage lasts.
     release_client: Client,
     coherence: Arc<Coherence>,
+    /// The longest wait for the invalidations that precede a grant.
+    timeout: Duration,
     /// How long after a confirmation a session cannot have expired: half of `session_timeout`.
     confirmation_ttl: Duration,
     state: Mutex<LocalLocks>,
@@ -100,11 +102,19 @@ impl Ranges {
 }
 
 impl LockManager {
-    pub(crate) fn new(client: Client, coherence: Arc<Coherence>) -> Arc<Self> {
+    pub(crate) fn new(client: Client, coherence: Arc<Coherence>, timeout: Duration) -> Arc<Self> {
         let release_client = client.with_op_timeout(write_back::FOREVER);
         let confirmation_ttl = client.defaults().session_timeout / 2;
         let closing = ClosingHandles::default();
-        Arc::new(Self { client, release_client, coherence, confirmation_ttl, state: Mutex::default(), closing })
+        Arc::new(Self {
+            client,
+            release_client,
+            coherence,
+            timeout,
+            confirmation_ttl,
+            state: Mutex::default(),
+            closing,
+        })
     }
 
     fn lock(&self) -> MutexGuard<'_, LocalLocks> {
@@ -259,8 +269,9 @@ impl LockManager {
             .inspect_err(|_| self.abandon_request(inode, call.owner, had_locks))
     }
 
-    /// Makes the writes of the previous lock holder visible. Their notification may be late, or the file not watched.
+    /// Makes the changes of the previous lock holder visible, in all files: a lock file guards others.
     async fn refresh(&self, file: &BufferedFile, actor: &Actor) -> Result<(), FuseError> {
+        // This comes first, because a leader of 0.4.0 may send notifications just after the grant.
         match actor.client(&self.client).lstat(file.inode).await.map_err(FuseError::from) {
             Ok(attributes) => drop(file.update_attributes(attributes)),
             Err(error) if error.is_temporary() => return Err(error),
@@ -269,7 +280,10 @@ impl LockManager {
         }
         // The kernel requests them before the next read, and drops its pages if the file has changed.
         self.coherence.invalidate_attributes(file.inode);
-        Ok(())
+        tokio::time::timeout(self.timeout, self.coherence.catch_up()).await.map_err(|_| {
+            warn!(inode = %file.inode, "failing a lock: a waiting request keeps the kernel's caches from being updated");
+            Errno::EIO.into()
+        })
     }
 
     async fn acquire(
