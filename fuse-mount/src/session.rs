@@ -128,10 +128,7 @@ impl Mount {
         let writers = succession.as_ref().map(|succession| succession.writers.clone());
         let files = Arc::new(FileTable::new(client.clone(), coherence.clone(), &options, writers));
         // Before requests are served, because closing a stale descriptor clears its entry in the ledger.
-        for inode in files.writers.iter().flat_map(|writers| writers.lost_files()) {
-            tracing::warn!(%inode, "an earlier mount process ended while writing this file; unsynced writes are lost");
-            files.write_back.losses().add_inherited(inode);
-        }
+        files.inherit_losses(root.inode);
         let tree = MountedTree::new(client, files.clone(), (root, ids), users);
         let filesystem = MountedFilesystem::new(tree, files.clone());
         let intake = filesystem.intake.clone();

@@ -5,6 +5,7 @@
 //! leader, where `admin doctor` finds it.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use client::Client;
 use nonpoison::{Mutex, MutexGuard};
@@ -30,6 +31,16 @@ struct LossRecord {
     unpublished: BTreeMap<InodeId, u64>,
     /// All losses since the engine was started.
     total: usize,
+    observer: Option<LossObserver>,
+}
+
+/// The function that was passed to [`Losses::observe`].
+struct LossObserver(Box<dyn FnMut(bool) + Send>);
+
+impl fmt::Debug for LossObserver {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("LossObserver")
+    }
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -40,6 +51,20 @@ struct UnreportedLoss {
 }
 
 impl LossRecord {
+    /// Changes the unreported losses, and notifies the observer if the first has appeared or the last is gone.
+    fn update_unreported<T>(&mut self, change: impl FnOnce(&mut BTreeMap<InodeId, UnreportedLoss>) -> T) -> T {
+        let was_empty = self.unreported.is_empty();
+        let result = change(&mut self.unreported);
+        if let Some(LossObserver(report)) = self.observer.as_mut().filter(|_| self.unreported.is_empty() != was_empty) {
+            report(was_empty);
+        }
+        result
+    }
+
+    fn add_unreported(&mut self, inode: InodeId, cause: Cause) {
+        self.update_unreported(|losses| losses.insert(inode, UnreportedLoss { cause, has_failed_a_sync: false }));
+    }
+
     fn add_unpublished(&mut self, inode: InodeId, count: u64) {
         if self.unpublished.len() < MAX_FILES {
             *self.unpublished.entry(inode).or_default() += count;
@@ -66,14 +91,14 @@ impl Losses {
         record.total += 1;
         // Beyond the limit, the root stands for all further files. Only the `fsync` of a directory removes that entry.
         let key = if record.unreported.len() < MAX_FILES { inode } else { InodeId::ROOT };
-        record.unreported.insert(key, UnreportedLoss { cause: error.cause(), has_failed_a_sync: false });
+        record.add_unreported(key, error.cause());
         record.add_unpublished(inode, 1);
     }
 
     /// Clears the loss of a file after write(2) has returned that loss.
     pub fn reported_to_writer(&self, inode: InodeId) {
         let mut record = self.lock();
-        record.unreported.remove(&inode);
+        record.update_unreported(|losses| losses.remove(&inode));
         record.unpublished.remove(&inode);
     }
 
@@ -82,15 +107,29 @@ impl Losses {
         self.lock().add_unpublished(inode, 1);
     }
 
+    /// Fails the next barrier, because a killed predecessor may have lost changes of any file. It does not count as a loss
+    /// of this engine.
+    pub fn add_inherited_changes(&self, directory: InodeId) {
+        let mut record = self.lock();
+        record.add_unreported(InodeId::ROOT, Cause::Refused(Code::Io.into()));
+        record.add_unpublished(directory, 1);
+    }
+
+    /// Calls `report` with `true` when a loss awaits a barrier, and with `false` when none is left. It must be set
+    /// before the first loss, and must neither block nor use the engine.
+    pub fn observe(&self, report: impl FnMut(bool) + Send + 'static) {
+        self.lock().observer = Some(LossObserver(Box::new(report)));
+    }
+
     /// Fails, once, if data was lost since the last barrier.
     pub fn barrier(&self) -> Result<(), Error> {
-        std::mem::take(&mut self.lock().unreported).pop_first().map_or(Ok(()), |(_, loss)| Err(loss.cause.into()))
+        self.lock().update_unreported(std::mem::take).pop_first().map_or(Ok(()), |(_, loss)| Err(loss.cause.into()))
     }
 
     /// Like [`Self::barrier`], for the `fsync` of one file. It keeps the losses of other files.
     pub fn file_barrier(&self, inode: InodeId) -> Result<(), Error> {
         let mut record = self.lock();
-        let mut cause = record.unreported.remove(&inode).map(|loss| loss.cause);
+        let mut cause = record.update_unreported(|losses| losses.remove(&inode)).map(|loss| loss.cause);
         for loss in record.unreported.values_mut().filter(|loss| !loss.has_failed_a_sync) {
             loss.has_failed_a_sync = true;
             cause.get_or_insert(loss.cause);
@@ -148,6 +187,18 @@ mod tests {
         let failed = [other, other, first, first].map(|inode| losses.file_barrier(inode).is_err());
         assert_eq!(failed, [true, false, true, false]);
         assert!(losses.barrier().is_err() && losses.file_barrier(second).is_ok());
+    }
+
+    #[test]
+    fn inherited_changes_are_observed_until_a_directory_is_synced() {
+        let (sender, reports) = std::sync::mpsc::channel();
+        let losses = Losses::default();
+        losses.observe(move |is_unreported| sender.send(is_unreported).expect("the receiver exists"));
+        losses.add_inherited_changes(InodeId::new(5));
+        assert!(losses.file_barrier(InodeId::new(7)).is_err());
+        assert_eq!(reports.try_iter().collect::<Vec<_>>(), [true]);
+        assert!(losses.barrier().is_err() && losses.barrier().is_ok());
+        assert_eq!((reports.try_iter().collect::<Vec<_>>(), losses.total()), (vec![false], 0));
     }
 
     #[test]

@@ -9,6 +9,7 @@ use client::{Attributes, Client, FileReader};
 use fuser::{Errno, FileHandle};
 use nonpoison::{Mutex, MutexGuard};
 use rustix::time::{ClockId, clock_gettime};
+use tracing::warn;
 use types::{InodeId, WATCHED_NAMES};
 use write_back::{Actor, BufferedFile, FOREVER, Outage, WriteBack};
 
@@ -279,6 +280,23 @@ impl FileTable {
     pub(crate) fn handle(&self, handle: FileHandle) -> Result<Arc<OpenFileHandle>, FuseError> {
         let handles = self.open.lock();
         handles.get(&handle.0).cloned().ok_or_else(|| Errno::ESTALE.into())
+    }
+
+    /// Takes over the losses that predecessors have recorded, and starts recording those of this process. `root` is the
+    /// mounted directory.
+    pub(crate) fn inherit_losses(&self, root: InodeId) {
+        let Some(writers) = &self.writers else { return };
+        let losses = self.write_back.losses();
+        losses.observe(writers.flag());
+        self.client.observe_pending_changes(writers.flag());
+        writers.take_inherited_flag(|| {
+            warn!("an earlier mount process ended with changes that were lost or not committed; the next sync fails");
+            losses.add_inherited_changes(root);
+        });
+        for inode in writers.lost_files() {
+            warn!(%inode, "an earlier mount process ended while writing this file; unsynced writes are lost");
+            losses.add_inherited(inode);
+        }
     }
 
     /// Marks the lost writes of a predecessor's handle as reported. Called on close and sync, whose failure reports the

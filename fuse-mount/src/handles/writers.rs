@@ -3,6 +3,9 @@
 //! Data that such a handle had buffered is lost. Linux reports a failed write-back to the next `fsync` of the file through any descriptor,
 //! unless a program has seen it already, and databases that write in one process and sync in another depend on that. A successor does the
 //! same for the files in the ledger.
+//!
+//! A *flag* is a slot with a reserved handle. It is set while deferred changes are uncommitted or a loss is unreported, and
+//! makes a successor fail its next barrier.
 
 use std::collections::{HashMap, HashSet};
 use std::fs::File;
@@ -18,6 +21,8 @@ use types::InodeId;
 
 /// The size of a slot in bytes: an inode and a handle, or zeros if it is free.
 const SLOT_SIZE: usize = 16;
+/// The content of a flag. No file has this inode, so a successor of version 0.4.0 fails no call for it.
+const FLAG: (InodeId, FileHandle) = (InodeId::ROOT, FileHandle(u64::MAX));
 
 /// The ledger of one mount, across its processes.
 #[derive(Debug)]
@@ -32,6 +37,8 @@ struct Slots {
     free: Vec<u64>,
     /// The handles of killed processes whose loss has not been reported, each with its slot.
     lost: HashMap<InodeId, Vec<(FileHandle, u64)>>,
+    /// The flags that this process has set.
+    flags: HashSet<u64>,
 }
 
 /// A slot that is freed when this is dropped.
@@ -85,6 +92,26 @@ impl WriterLedger {
         LedgerEntry { ledger: self.clone(), slot }
     }
 
+    /// Returns a function that sets and clears a flag of its own.
+    pub(crate) fn flag(self: &Arc<Self>) -> impl FnMut(bool) + Send + use<> {
+        let ledger = self.clone();
+        let mut entry = None;
+        move |is_set| {
+            let new_entry = is_set.then(|| ledger.record(FLAG.0, FLAG.1));
+            ledger.slots.lock().flags.extend(new_entry.as_ref().map(|entry| entry.slot));
+            drop(std::mem::replace(&mut entry, new_entry));
+        }
+    }
+
+    /// Runs `adopt` if a predecessor has left a flag, and only then clears it, so that `adopt` can set another first.
+    pub(crate) fn take_inherited_flag(&self, adopt: impl FnOnce()) {
+        let has_flag = self.slots.lock().lost.contains_key(&FLAG.0);
+        if has_flag {
+            adopt();
+            self.report_loss(FLAG.0, None);
+        }
+    }
+
     /// Returns the files that killed predecessors had open for writing, and whose loss no program has seen.
     pub(crate) fn lost_files(&self) -> Vec<InodeId> {
         self.slots.lock().lost.keys().copied().collect()
@@ -109,13 +136,17 @@ impl WriterLedger {
     pub(crate) fn erase_own_handles(&self) {
         let slots = self.slots.lock();
         let lost: HashSet<_> = slots.lost.values().flatten().map(|(_, slot)| *slot).collect();
-        (0..slots.count).filter(|slot| !lost.contains(slot)).for_each(|slot| self.write(slot, 0));
+        (0..slots.count)
+            .filter(|slot| !lost.contains(slot) && !slots.flags.contains(slot))
+            .for_each(|slot| self.write(slot, 0));
     }
 
     fn free(&self, slot: u64) {
         // Clear the slot before freeing it, because another thread may reuse it immediately.
         self.write(slot, 0);
-        self.slots.lock().free.push(slot);
+        let mut slots = self.slots.lock();
+        slots.flags.remove(&slot);
+        slots.free.push(slot);
     }
 
     fn write(&self, slot: u64, entry: u128) {
@@ -131,6 +162,26 @@ mod tests {
 
     fn successor(ledger: &WriterLedger) -> Arc<WriterLedger> {
         Arc::new(WriterLedger::open(ledger.file.try_clone().expect("a descriptor")).expect("readable"))
+    }
+
+    fn has_inherited_flag(ledger: &WriterLedger) -> bool {
+        let mut has_flag = false;
+        ledger.take_inherited_flag(|| has_flag = true);
+        has_flag
+    }
+
+    #[test]
+    fn flag_outlives_a_handover_and_is_taken_once() {
+        let first = Arc::new(WriterLedger::create().expect("a memory file"));
+        let mut flag = first.flag();
+        flag(true);
+        flag(false);
+        assert!(!has_inherited_flag(&successor(&first)));
+        flag(true);
+        first.erase_own_handles();
+        let second = successor(&first);
+        assert!(has_inherited_flag(&second) && second.lost_files().is_empty());
+        assert!(!has_inherited_flag(&successor(&second)));
     }
 
     #[test]
