@@ -86,7 +86,7 @@ for version in [b'1', b'2', b'3', view[:1]]:
 
 /// Waits until the kernel caches a path, or its absence, for longer than it would without a watch. The test for this is
 /// a lookup that completes while the daemon is suspended.
-fn until_cached(mount: &TestMount, path: &Path) -> Result<()> {
+pub(crate) fn until_cached(mount: &TestMount, path: &Path) -> Result<()> {
     let start = Instant::now();
     while start.elapsed() < integration_tests::DEADLINE {
         let exists = fs::metadata(path).is_ok();

@@ -2,6 +2,7 @@
 
 mod allocation;
 mod block_map;
+mod cache_age;
 mod coherence;
 mod cold_lookups;
 mod commit_limits;

@@ -1,0 +1,140 @@
+//! The caches of a mount stay current when notifications are missing or blocked, and after the grant of a lock.
+
+use std::fs::{self, File};
+use std::io::{BufRead as _, BufReader};
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use anyhow::{Context as _, Result, ensure};
+use integration_tests::{ClusterOptions, SyncedFile, TestCluster, TestMount, journal_counts, until};
+
+use crate::coherence::until_cached;
+
+/// A lifetime that no test outlasts, so that only an invalidation can end a wait.
+const LONG_LIFETIME: &[&str] = &["-o", "attr_timeout=1h"];
+/// The longest lifetime with which a mount watches no directory.
+const NO_WATCHES: &[&str] = &["-o", "attr_timeout=1s"];
+
+async fn small_cluster() -> Result<TestCluster> {
+    TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await
+}
+
+/// Replaces a file and keeps the old one. A cached name of a deleted file would be corrected by `ESTALE`.
+fn replace(path: &Path, content: &str) -> Result<()> {
+    fs::rename(path, path.with_extension(format!("before-{content}")))?;
+    Ok(fs::write(path, content)?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cached_name_is_invalidated_when_the_leader_hangs() -> Result<()> {
+    if crate::skipped("cached_name_is_invalidated_when_the_leader_hangs") {
+        return Ok(());
+    }
+    let cluster = TestCluster::start(ClusterOptions { datanodes: 1, ..ClusterOptions::default() }).await?;
+    cluster.ashlar(&["fs", "mkdir", "-p", "/job/running"])?;
+    // It has no session, and so sends no keep-alives.
+    let mount = TestMount::start(&cluster, LONG_LIFETIME)?;
+    let marker = mount.path().join("job/running");
+    until_cached(&mount, &marker)?;
+    let leader = cluster.leader().await?;
+    cluster.pause(&leader)?;
+    cluster.ashlar(&["fs", "mv", "/job/running", "/job/done"])?;
+    until("the mount sees the change of the new leader", async || Ok(!marker.try_exists()?)).await?;
+    cluster.resume(&leader)?;
+    mount.finish().await?;
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn blocked_lookup_delays_no_other_directory() -> Result<()> {
+    if crate::skipped("blocked_lookup_delays_no_other_directory") {
+        return Ok(());
+    }
+    let mut cluster = small_cluster().await?;
+    let mut writer = TestMount::start(&cluster, &[])?;
+    let mount = TestMount::start(&cluster, &["-o", "attr_timeout=1h,timeout=1h"])?;
+    for directory in ["db/old", "job/running"] {
+        fs::create_dir_all(writer.path().join(directory))?;
+        until_cached(&mount, &mount.path().join(directory))?;
+    }
+    let mut log = SyncedFile::create(&writer.path().join("db/log"))?;
+    log.write_into_journal(&cluster).await?;
+    // Without its writer and its only datanode, the journal cannot be recovered. The lookup waits for that, and holds the
+    // kernel's lock of its directory.
+    writer.kill()?;
+    cluster.kill("dn1")?;
+    let mut lookup = Command::new("stat").arg(mount.path().join("db/log")).stdout(Stdio::null()).spawn()?;
+    until("the lookup has started the recovery", async || Ok(journal_counts(&cluster).await?.1 > 0)).await?;
+    cluster.ashlar(&["fs", "mv", "/db/old", "/db/new"])?;
+    cluster.ashlar(&["fs", "mv", "/job/running", "/job/done"])?;
+    let marker = mount.path().join("job/running");
+    until("the change in the other directory is visible", async || Ok(!marker.try_exists()?)).await?;
+    ensure!(lookup.try_wait()?.is_none(), "the lookup must still be waiting");
+    cluster.spawn("dn1")?;
+    ensure!(lookup.wait()?.success());
+    let blocked_name = mount.path().join("db/old");
+    until("the blocked invalidation follows", async || Ok(!blocked_name.try_exists()?)).await?;
+    mount.finish().await?;
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lock_file_guards_other_files() -> Result<()> {
+    if crate::skipped("lock_file_guards_other_files") {
+        return Ok(());
+    }
+    let cluster = small_cluster().await?;
+    for (name, options) in [("watched", LONG_LIFETIME), ("unwatched", NO_WATCHES)] {
+        let mounts = [TestMount::start(&cluster, options)?, TestMount::start(&cluster, options)?];
+        fs::create_dir(mounts[0].path().join(name))?;
+        fs::write(mounts[0].path().join(name).join("counter"), "0")?;
+        for (count, mount) in mounts.iter().cycle().take(100).enumerate() {
+            let lock = File::create(mount.path().join("lock"))?;
+            lock.lock()?;
+            let counter = mount.path().join(name).join("counter");
+            let value = fs::read_to_string(&counter)?;
+            ensure!(value == count.to_string(), "the {name} counter is {value:?} after {count} increments");
+            replace(&counter, &(count + 1).to_string())?;
+        }
+        for mount in mounts {
+            mount.finish().await?;
+        }
+    }
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mapping_in_an_unwatched_directory_shows_changes() -> Result<()> {
+    if crate::skipped("mapping_in_an_unwatched_directory_shows_changes") {
+        return Ok(());
+    }
+    let script = "import mmap, os, sys, time
+view = mmap.mmap(os.open(sys.argv[1], os.O_RDONLY), 1, prot=mmap.PROT_READ)
+for version in [b'0', b'1', b'2']:
+    deadline = time.monotonic() + int(sys.argv[2])
+    while view[:1] != version:
+        assert time.monotonic() < deadline, f'the mapping shows {view[:1]} instead of {version}'
+        time.sleep(0.01)
+    print(flush=True)";
+    let cluster = small_cluster().await?;
+    let mounts = [TestMount::start(&cluster, &[])?, TestMount::start(&cluster, NO_WATCHES)?];
+    let file = File::create(mounts[0].path().join("file"))?;
+    let write = |version: &[u8]| file.write_all_at(version, 0).and_then(|()| file.sync_all());
+    write(b"0")?;
+    let mut python = Command::new("python3");
+    python.args(["-c", script]).arg(mounts[1].path().join("file"));
+    let mut reader = python.arg(integration_tests::DEADLINE.as_secs().to_string()).stdout(Stdio::piped()).spawn()?;
+    let mut seen_versions = BufReader::new(reader.stdout.take().context("stdout is piped")?).lines();
+    // The first change precedes the watch of the file, and the second follows it.
+    for version in [b"1", b"2"] {
+        seen_versions.next().context("the mapping is stale")??;
+        write(version)?;
+    }
+    ensure!(reader.wait()?.success(), "the mapping is stale");
+    drop(file);
+    for mount in mounts {
+        mount.finish().await?;
+    }
+    cluster.finish(&[]).await
+}
