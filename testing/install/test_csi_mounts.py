@@ -157,6 +157,31 @@ def test_old_descriptors_of_a_killed_mount_fail_and_reach_no_other_file(node, tm
     assert "lost 2 writes" in node.cluster.run("admin", "status")
 
 
+def test_successor_fails_the_next_barrier_if_deferred_changes_were_lost(node, tmp_path):
+    # Nothing is deferred below a quota with less than 256 MiB left.
+    with node.published(node.csi.create("deferred", size=1 << 30), tmp_path / "volume", options="durability=fsync") as volume:
+        (volume / "out").mkdir()
+        directory = os.open(volume / "out", os.O_RDONLY)
+        # The first change gets the delegation of the directory, so the second needs no request.
+        os.symlink("target", "kept", dir_fd=directory)
+        os.fsync(directory)
+        namenode = node.cluster.processes["nn1"]
+        namenode.send_signal(signal.SIGSTOP)
+        try:
+            # Threads keep running until one of them has taken the signal.
+            os.waitpid(namenode.pid, os.WUNTRACED)
+            os.symlink("target", "lost", dir_fd=directory)
+            node.kill_mounts()
+        finally:
+            namenode.send_signal(signal.SIGCONT)
+        os.close(directory)
+        directory = os.open(volume / "out", os.O_RDONLY)
+        assert errno_of(os.fsync, directory) == "EIO"
+        os.fsync(directory)
+        os.close(directory)
+    node.cluster.wait_for_finding("lost-writes", f"{ENDPOINT}.d/ashlar-mount-")
+
+
 def test_open_sees_a_change_that_was_made_while_no_mount_ran(node, tmp_path):
     with node.published(node.csi.create("changed"), tmp_path / "volume") as volume:
         (volume / "file").write_text("short")
