@@ -93,7 +93,7 @@ type Sources = BTreeMap<String, String>;
 /// An imported module and the line number of the import.
 type Import = (String, usize);
 
-fn workspace() -> &'static Path {
+pub(crate) fn workspace() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate is inside the workspace")
 }
 
@@ -105,13 +105,13 @@ fn manifest(directory: &Path) -> toml::Table {
 }
 
 /// Returns the directories of all crates of the workspace.
-fn crates() -> Vec<PathBuf> {
+pub(crate) fn crates() -> Vec<PathBuf> {
     let root = manifest(workspace());
     let members = root["workspace"]["members"].as_array().expect("the members are an array");
     members.iter().map(|member| workspace().join(member.as_str().expect("each member is a string"))).collect()
 }
 
-fn sources(crate_dir: &Path) -> Sources {
+pub(crate) fn sources(crate_dir: &Path) -> Sources {
     fn collect_sources(directory: &Path, prefix: &str, sources: &mut Sources) {
         for entry in directory.read_dir().expect("the source directory is readable") {
             let path = entry.expect("the directory entry is readable").path();

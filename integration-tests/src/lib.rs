@@ -13,6 +13,8 @@ pub mod containers;
 mod content;
 mod disks;
 mod encryption;
+#[cfg(test)]
+mod field_numbers;
 mod gateway;
 pub mod http;
 mod journal;
