@@ -70,6 +70,10 @@ pub(super) struct CacheState {
     pub(super) negative_dentries: ExpiringDentries,
     /// The targets of this mount's renames. The kernel moves a dentry together with its lifetime.
     pub(super) renamed_dentries: ExpiringDentries,
+    /// The number of sweeps so far, which are a second apart.
+    pub(super) sweep_count: u32,
+    /// The names that were invalidated just after a reply, each with the count of sweeps at that time (invariant 3).
+    pub(super) contested_names: VecDeque<(u32, DentryKey)>,
     pub(super) short_lived: ShortLivedEntries,
     pub(super) own_directories: OwnDirectories,
     pub(super) prefetched: PrefetchedEntries,
@@ -151,6 +155,8 @@ pub(super) struct TrackedInode {
     pub(super) name: Arc<[u8]>,
     /// The ticket of its first lookup, since which its directory has reported all its changes.
     pub(super) tracked_since: u64,
+    /// The count of sweeps when its name was last granted the long lifetime.
+    pub(super) granted_in_sweep: u32,
     /// The clock at its last notification; initially, the ticket of its lookup.
     pub(super) last_change: u64,
     /// The attributes that were granted the long lifetime; `None` after an invalidation.
@@ -265,7 +271,9 @@ impl CacheState {
             self.record_short_lived(ticket, attributes, now);
             return (false, false);
         }
-        if !is_tracked {
+        if let Some(node) = self.nodes.get_mut(&inode) {
+            node.granted_in_sweep = self.sweep_count;
+        } else {
             let name: Arc<[u8]> = key.name.as_slice().into();
             let directory = self.directories.get_mut(&key.directory).expect("the directory is watched");
             if let Some(replaced_inode) = directory.names.insert(name.clone(), inode) {
@@ -284,6 +292,7 @@ impl CacheState {
                 directory,
                 name,
                 tracked_since: ticket.0,
+                granted_in_sweep: self.sweep_count,
                 last_change: ticket.0,
                 cached_attributes: None,
                 pages: false,
@@ -355,8 +364,12 @@ impl CacheState {
 
     /// Returns whether a name is known to refer to something other than a directory.
     pub(super) fn is_file(&self, key: &DentryKey) -> bool {
-        let inode = self.directories.get(&key.directory).and_then(|watch| watch.names.get(key.name.as_slice()));
-        inode.and_then(|inode| self.nodes.get(inode)).is_some_and(|node| !node.is_directory)
+        self.tracked(key).is_some_and(|node| !node.is_directory)
+    }
+
+    /// Returns the inode of a tracked name.
+    pub(super) fn tracked(&self, key: &DentryKey) -> Option<&TrackedInode> {
+        self.nodes.get(self.directories.get(&key.directory)?.names.get(key.name.as_slice())?)
     }
 
     /// Returns whether a reply shows no extended attributes or access control lists, and this mount has set none since

@@ -8,6 +8,9 @@ use types::InodeId;
 use super::cache_state::CacheState;
 use super::dentry_key::DentryKey;
 
+/// The number of sweeps within which a thread is assumed to run after its reply. Two span at least a second.
+const CONTEST_SWEEPS: u32 = 2;
+
 /// An invalidation of names or pages in the kernel. It waits for requests in progress, so dedicated threads send it.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum KernelNotice {
@@ -52,6 +55,9 @@ impl CacheState {
         }
         for name in names {
             let key = DentryKey { directory: watched, name };
+            if let Some(node) = self.tracked(&key) {
+                self.contest_if_recent(&key, node.granted_in_sweep);
+            }
             let inode = self.remove_name(&key);
             let was_absent = self.negative_dentries.remove_name(&key);
             let was_renamed = self.renamed_dentries.remove_name(&key);
@@ -126,7 +132,32 @@ impl CacheState {
             invalidations.attributes.push(entry.inode);
             invalidations.names.extend(entry.name.map(KernelNotice::Name));
         }
+        invalidations.names.extend(self.contested_notices());
         (invalidations, overflow_ends_at)
+    }
+
+    /// Schedules the repetition of a name's invalidation, if the kernel may not have applied its last reply yet.
+    ///
+    /// The kernel revalidates a name without the lock of its directory, and sets the new lifetime only when the calling
+    /// thread runs again. That undoes an invalidation which arrived in between.
+    fn contest_if_recent(&mut self, key: &DentryKey, granted_in_sweep: u32) {
+        if self.sweep_count - granted_in_sweep < CONTEST_SWEEPS {
+            self.contested_names.push_back((self.sweep_count, key.clone()));
+        }
+    }
+
+    /// Returns the invalidations of the contested names, except those that the kernel has looked up again.
+    fn contested_notices(&self) -> Vec<KernelNotice> {
+        let untracked = self.contested_names.iter().filter(|(_, key)| self.tracked(key).is_none());
+        untracked.map(|(_, key)| KernelNotice::Name(key.clone())).collect()
+    }
+
+    /// Counts a sweep, and returns the invalidations to repeat.
+    pub(super) fn sweep_contested_names(&mut self) -> Vec<KernelNotice> {
+        self.sweep_count += 1;
+        let notices = self.contested_notices();
+        while self.contested_names.pop_front_if(|(sweep, _)| self.sweep_count - *sweep >= CONTEST_SWEEPS).is_some() {}
+        notices
     }
 
     /// Stops tracking all entries of a directory, and returns their invalidations.
@@ -140,11 +171,13 @@ impl CacheState {
         let names = std::mem::take(&mut watch.names);
         self.name_count -= names.len();
         for (name, inode) in names {
-            if self.nodes.remove(&inode).is_some() {
+            let key = DentryKey { directory, name: name.to_vec() };
+            if let Some(node) = self.nodes.remove(&inode) {
+                self.contest_if_recent(&key, node.granted_in_sweep);
                 invalidations.attributes.push(inode);
                 invalidations.pages.push(inode);
             }
-            invalidations.names.push(KernelNotice::Name(DentryKey { directory, name: name.to_vec() }));
+            invalidations.names.push(KernelNotice::Name(key));
         }
         invalidations
     }

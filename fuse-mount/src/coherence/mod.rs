@@ -8,7 +8,8 @@
 //!    own watch.
 //! 2. A reply gets the long lifetime only if it was requested after the watch began and after the last notification.
 //! 3. An invalidation reaches the kernel after the replies that it outdates: replies are sent under the lock, and a
-//!    notification is first recorded under it.
+//!    notification is first recorded under it. The kernel may apply them in the other order, so the invalidation of a
+//!    name is repeated if it closely follows a reply.
 //! 4. A directory and its entries are invalidated before its watch ends.
 //! 5. The state is bounded, except for a count for each inode that the kernel holds. At the limit, the oldest names and
 //!    the least recently used directories are evicted. While all directories are in use, no further one is watched.
@@ -61,7 +62,6 @@ use invalidation::KernelNotice;
 use lease::LeaseKeeper;
 pub(crate) use listing::CompleteListing;
 use notices::NoticeSenders;
-use open_files::watch_open_files;
 use watches::yield_idle;
 
 use crate::model::attributes::KernelIds;
@@ -129,7 +129,7 @@ impl Coherence {
         });
         let listener = listen(Arc::downgrade(&coherence), coherence.watcher.clone());
         let yielder = yield_idle(Arc::downgrade(&coherence), coherence.watcher.clone());
-        let file_watcher = watch_open_files(Arc::downgrade(&coherence));
+        let sweeper = open_files::sweep(Arc::downgrade(&coherence));
         let lease_keeper = LeaseKeeper::new(&coherence).run();
         let needs_lease = coherence.long_ttl > coherence.short_ttl;
         tokio::spawn(async move {
@@ -138,7 +138,7 @@ impl Coherence {
                 () = lease_keeper, if needs_lease => {}
                 () = listener => {}
                 () = yielder => {}
-                () = file_watcher => {}
+                () = sweeper => {}
             }
         });
         coherence

@@ -101,15 +101,16 @@ impl Coherence {
     }
 }
 
-/// Looks at the open files each second, until the mount is dropped.
-pub(super) async fn watch_open_files(coherence: Weak<Coherence>) {
+/// Sweeps the open files and the contested names each second, until the mount is dropped.
+pub(super) async fn sweep(coherence: Weak<Coherence>) {
     loop {
         tokio::time::sleep(SHORT_LIFETIME).await;
         let Some(coherence) = coherence.upgrade() else { return };
         let mut state = coherence.state.lock();
         let OpenFileSweep { to_watch, to_invalidate } = state.sweep_open_files(Instant::now());
-        let invalidations =
+        let mut invalidations =
             if to_invalidate.is_empty() { Invalidations::default() } else { state.invalidate_content(to_invalidate) };
+        invalidations.names = state.sweep_contested_names();
         drop(state);
         coherence.invalidate(invalidations);
         for (inode, actor) in to_watch {

@@ -511,3 +511,25 @@ fn open_file_whose_watch_is_refused_loses_its_pages_until_the_retry() {
     assert_eq!(state.sweep_open_files(time).to_invalidate, [FILE]);
     assert_eq!(state.sweep_open_files(retry_at).to_watch, [(FILE, Actor::default())]);
 }
+
+/// Checks invariant 3.
+#[test]
+fn invalidation_after_a_recent_reply_is_repeated_until_the_next_lookup() {
+    let mut state = state_watching(&[DIRECTORY]);
+    let look_up = |state: &mut CacheState| {
+        let ticket = now(state);
+        grant(state, ticket, &key("f"), &file());
+    };
+    let repetitions = |state: &mut CacheState| [0; 3].map(|_| state.sweep_contested_names().len());
+    look_up(&mut state);
+    state.apply_change(change(&["f"], &[]));
+    assert_eq!(names(&state.invalidate_unwatched(Instant::now()).0), ["f"], "a lock grant does not wait for the sweep");
+    assert_eq!(repetitions(&mut state), [1, 1, 0]);
+    look_up(&mut state);
+    state.invalidate_all();
+    assert_eq!(state.sweep_contested_names().len(), 1);
+    look_up(&mut state);
+    assert_eq!(repetitions(&mut state), [0; 3]);
+    state.apply_change(change(&["f"], &[]));
+    assert_eq!(repetitions(&mut state), [0; 3], "the reply is old");
+}
