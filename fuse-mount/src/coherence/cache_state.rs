@@ -12,7 +12,7 @@ use write_back::{Actor, CacheTicket};
 use super::absent::ExpiringDentries;
 use super::change_log::ChangeLog;
 use super::dentry_key::DentryKey;
-use super::invalidation::KernelNotice;
+use super::kernel_notice::KernelNotice;
 use super::own::OwnDirectories;
 use super::prefetched::PrefetchedEntries;
 use super::recent::NoXattrCache;

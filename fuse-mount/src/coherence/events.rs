@@ -10,7 +10,8 @@ use client::{Event, Watcher};
 use nonpoison::MutexGuard;
 
 use super::Coherence;
-use super::invalidation::{Invalidations, KernelNotice};
+use super::invalidation::Invalidations;
+use super::kernel_notice::KernelNotice;
 
 impl Coherence {
     /// Waits until the kernel caches nothing that was replaced before the grant of a lock (invariant 9). The leader has

@@ -7,22 +7,10 @@ use types::InodeId;
 
 use super::cache_state::CacheState;
 use super::dentry_key::DentryKey;
+use super::kernel_notice::KernelNotice;
 
 /// The number of sweeps within which a thread is assumed to run after its reply. Two span at least a second.
 const CONTEST_SWEEPS: u32 = 2;
-
-/// An invalidation of names or pages in the kernel. It waits for requests in progress, so dedicated threads send it.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum KernelNotice {
-    Name(DentryKey),
-    /// Invalidates a changed name that was granted the short lifetime, if any.
-    UntrackedName(DentryKey),
-    Pages(InodeId),
-    /// Invalidates an evicted name and the attributes of its inode.
-    Evicted(DentryKey, InodeId),
-    /// Ends the watch of a directory. It is queued after the directory's invalidations (invariant 4).
-    Unwatch(InodeId),
-}
 
 /// The cache entries that the kernel must drop.
 #[derive(Debug, Default)]

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use types::InodeId;
 
-use super::invalidation::KernelNotice;
+use super::kernel_notice::KernelNotice;
 use super::{Coherence, DentryKey};
 
 impl Coherence {

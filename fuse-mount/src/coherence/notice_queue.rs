@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use types::InodeId;
 
 use super::dentry_key::DentryKey;
-use super::invalidation::KernelNotice;
+use super::kernel_notice::KernelNotice;
 
 /// The number of queued names of one directory from which untracked names are omitted. Other clients can change any number
 /// of those while a request blocks the directory, and they expire within a second.

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tracing::debug;
 
 use super::Coherence;
-use super::invalidation::KernelNotice;
+use super::kernel_notice::KernelNotice;
 use super::notice_queue::{NoticeBatch, NoticeQueue};
 
 /// The maximum number of threads that send notices, and thus of blocked inodes that delay no others.

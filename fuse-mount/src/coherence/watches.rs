@@ -8,7 +8,7 @@ use types::InodeId;
 use write_back::Actor;
 
 use super::cache_state::{CacheState, WatchedDirectory};
-use super::invalidation::KernelNotice;
+use super::kernel_notice::KernelNotice;
 use super::{CacheTicket, Coherence, SHORT_LIFETIME};
 
 /// The maximum number of watched directories. It is below the namenode's limit for one client.
