@@ -62,9 +62,12 @@ impl Tree {
     /// Returns the inodes that a difference must report as modified, and the inodes that it may report. An inode with a
     /// new name is optional.
     pub(super) fn modified_inodes(&self, other: &Self) -> (BTreeSet<InodeId>, BTreeSet<InodeId>) {
+        // A plain difference does not report that a file has become a version, or that a directory has versions.
+        // `no_xattrs` depends on the former too; the extended attributes are compared themselves.
         let essence = |node: &ModelInode| {
             (
-                Attributes { usage: None, holes: None, ..node.attributes.clone() },
+                Attributes { usage: None, holes: None, object: None, no_xattrs: false, ..node.attributes.clone() },
+                node.attributes.object.as_ref().is_some_and(|object| object.is_implicit),
                 node.xattrs.clone(),
                 node.content.clone(),
             )
