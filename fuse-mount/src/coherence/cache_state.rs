@@ -222,7 +222,7 @@ impl CacheState {
         is_watched && self.has_all_notifications(ticket)
     }
 
-    /// Returns whether no notification has been missed since `ticket`, as far as the lease can tell.
+    /// Returns whether the lease is valid, and no notification has been missed since `ticket`.
     const fn has_all_notifications(&self, ticket: CacheTicket) -> bool {
         !self.has_lease_lapsed && self.last_full_invalidation <= ticket.0
     }
