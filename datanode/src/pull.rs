@@ -105,7 +105,8 @@ pub(crate) async fn pull(
             }
             Err(PullError::Source { is_bad, code, reason, error }) => {
                 tracing::info!(block = %range.block, source = %storage, reason, "copy source failed");
-                damaged_chunks.record(storage, error.as_ref());
+                // A copy keeps the checksums of whole chunks, so it cannot change its source where a short replica ends.
+                damaged_chunks.record(storage, error.as_ref().filter(|error| matches!(error, ReadError::Corrupt(_))));
                 if is_bad && !bad_sources.contains(&storage) {
                     bad_sources.push(storage);
                 }
@@ -191,7 +192,7 @@ async fn read_local(volume: &Arc<Volume>, request: Read) -> Result<[Frame; 2], P
     let job_volume = Arc::clone(volume);
     let storage = request.storage;
     let read = volume.disk.run(move || {
-        let replica = job_volume.open_replica(request.block, request.generation)?;
+        let replica = job_volume.open_prefix(request.block, request.generation)?;
         let reply = reply_to(&request, replica.extent.length, replica.complete);
         let piece = replica.piece(reply.offset, reply.length.get())?;
         Ok::<_, StoreError>([Frame::Control(Control::ReadReply(reply)), Frame::Piece(piece)])

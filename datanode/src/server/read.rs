@@ -182,7 +182,7 @@ struct ReplicaSender {
 
 impl ReplicaSender {
     fn start(volume: &Volume, request: &Read, max_piece_length: usize) -> Result<Self, StoreError> {
-        let replica = volume.open_replica(request.block, request.generation)?;
+        let replica = volume.open_prefix(request.block, request.generation)?;
         let reply = reply_to(request, replica.extent.length, replica.complete);
         let start = reply.offset.get();
         let end = reply.offset.get() + reply.length.get();

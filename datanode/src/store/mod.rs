@@ -18,6 +18,7 @@ mod durability;
 mod error;
 mod inventory;
 mod journal;
+mod prefix;
 mod read;
 mod recovery;
 mod scrub;

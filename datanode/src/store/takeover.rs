@@ -98,7 +98,11 @@ impl Volume {
     }
 
     /// Returns the newest generation of the block on this volume. Fails if there is none.
-    fn newest_generation(&self, block: BlockId, replica: Option<&IncompleteReplica>) -> Result<GenStamp, StoreError> {
+    pub(super) fn newest_generation(
+        &self,
+        block: BlockId,
+        replica: Option<&IncompleteReplica>,
+    ) -> Result<GenStamp, StoreError> {
         let final_generations = self.final_generations(block)?;
         let newest = replica.map(|replica| replica.generation).into_iter().chain(final_generations).max();
         newest.ok_or(StoreError::NoSuchReplica { reason: "no generation of the block exists" })

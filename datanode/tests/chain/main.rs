@@ -142,9 +142,10 @@ async fn write_and_lose_hop(lost_index: usize) {
         assert!(read(node, block(1), 2, 0, content.len() as u64).await.expect("reads") == content);
         assert_eq!(refusal_code(read(node, block(1), 1, 0, 1).await), Code::StaleGeneration);
     }
-    // The replica on the lost node has an outdated generation.
+    // The replica on the lost node has an earlier generation, and serves only its prefix.
     nodes[lost_index].run().await;
-    assert_eq!(refusal_code(read(&nodes[lost_index], block(1), 2, 0, 1).await), Code::NoSuchBlock);
+    assert!(read(&nodes[lost_index], block(1), 2, 0, 1_000_005).await.expect("reads") == content[..1_000_005]);
+    assert!(read(&nodes[lost_index], block(1), 2, 0, content.len() as u64).await.is_err());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,28 +7,40 @@ use types::checksum::CHUNK;
 
 use crate::ReadError;
 
-/// The replicas of one block that have failed only because of damaged chunks, with the offsets of those chunks.
+/// The replicas of one block that have failed only because of damaged chunks or because they end early.
 #[derive(Debug, Clone, Default)]
-pub struct DamagedChunks(BTreeMap<StorageId, BTreeSet<u64>>);
+pub struct DamagedChunks(BTreeMap<StorageId, ReplicaDefects>);
+
+#[derive(Debug, Clone, Default)]
+struct ReplicaDefects {
+    /// The offsets of the damaged chunks.
+    chunks: BTreeSet<u64>,
+    /// The length of a replica that is shorter than its block.
+    length: Option<u64>,
+}
 
 impl DamagedChunks {
-    /// Records a failed read. A replica that fails for any reason other than a damaged chunk is no longer a candidate.
+    /// Records a failed read. A replica that fails for any other reason is no longer a candidate.
     pub fn record(&mut self, replica: StorageId, error: Option<&ReadError>) {
         match error {
             Some(ReadError::Corrupt(mismatch)) => {
-                self.0.entry(replica).or_default().insert(mismatch.chunk * CHUNK as u64);
+                self.0.entry(replica).or_default().chunks.insert(mismatch.chunk * CHUNK as u64);
             }
+            Some(ReadError::Short { total, .. }) => self.0.entry(replica).or_default().length = Some(*total),
             Some(_) | None => drop(self.0.remove(&replica)),
         }
     }
 
-    /// Returns the replica whose next known damage is furthest from `offset`, and the offset of that damage. Every read up to there either
+    /// Returns the replica whose next known defect is furthest from `offset`, and the offset of that defect. Every read up to there either
     /// succeeds or narrows the choice, so a reader that follows this function terminates.
     pub fn longest_intact(&self, offset: u64) -> Option<(StorageId, u64)> {
         let chunk = offset - offset % CHUNK as u64;
-        let next_damage = |chunks: &BTreeSet<u64>| chunks.range(chunk..).next().copied().unwrap_or(u64::MAX);
-        let ends = self.0.iter().map(|(replica, chunks)| (*replica, next_damage(chunks)));
-        ends.filter(|(_, end)| *end > chunk).max_by_key(|(_, end)| *end)
+        let next_defect = |defects: &ReplicaDefects| {
+            let next_damage = defects.chunks.range(chunk..).next().copied();
+            next_damage.into_iter().chain(defects.length).min().unwrap_or(u64::MAX)
+        };
+        let ends = self.0.iter().map(|(replica, defects)| (*replica, next_defect(defects)));
+        ends.filter(|(_, end)| *end > offset).max_by_key(|(_, end)| *end)
     }
 }
 
@@ -47,6 +59,15 @@ mod tests {
         let mut checksums = Vec::new();
         append_words(block, chunk, &[0; CHUNK], &mut checksums);
         ReadError::Corrupt(verify(block, chunk, &[1; CHUNK], &checksums).expect_err("the bytes differ"))
+    }
+
+    #[test]
+    fn short_replica_serves_its_prefix() {
+        let mut known = DamagedChunks::default();
+        let replica = StorageId::from_bytes([1; 16]);
+        known.record(replica, Some(&ReadError::Short { wanted: 9000, total: 5000 }));
+        assert_eq!(known.longest_intact(4999), Some((replica, 5000)));
+        assert_eq!([5000, 8500].map(|offset| known.longest_intact(offset)), [None, None]);
     }
 
     proptest! {

@@ -157,6 +157,16 @@ impl StorageId {
 impl GenStamp {
     /// The generation that a new block starts with.
     pub const FIRST: Self = Self(1);
+
+    /// Returns whether replicas of a block with this generation and with `earlier` are prefixes of the same bytes.
+    ///
+    /// Each new pipeline and each attempt at recovery adds one to the generation. After a restore from a backup, a file may
+    /// use a block number again for other bytes, but its generations then start at the time of the restore in microseconds.
+    pub const fn continues(self, earlier: Self) -> bool {
+        // Weeks of attempts at recovery, and a tenth of a second between two restores.
+        const MAX_DISTANCE: u64 = 100_000;
+        earlier.0 <= self.0 && self.0 - earlier.0 <= MAX_DISTANCE
+    }
 }
 
 /// A block, identified by the inode it was allocated for and a number within that inode. Finding that file needs no

@@ -201,7 +201,7 @@ impl RangeReader {
         }))
     }
 
-    /// Returns a replica that has failed only because of damaged chunks, and the offset in the block up to which it has no known damage.
+    /// Returns a replica that has failed only because it is damaged or short, and the offset in the block up to which it has no known defect.
     fn intact_part(&self, block: &LocatedExtent, offset: u64) -> Option<(ReplicaSource, u64)> {
         let (_, damaged_chunks) = self.damage.as_ref().filter(|(id, _)| *id == block.block)?;
         let (storage, end) = damaged_chunks.longest_intact(offset)?;
