@@ -16,6 +16,8 @@ pub(crate) struct CopyTask {
     pub(crate) generation: GenStamp,
     range: PullRange,
     rate: u64,
+    /// Whether the volume holds a former replica, which is completed instead of replaced.
+    resumes: bool,
 }
 
 impl CopyTask {
@@ -34,23 +36,33 @@ impl CopyTask {
             generation,
             range: PullRange { block, generation, offset: 0, length, sources, token, key: None },
             rate: task.rate,
+            resumes: task.resumes,
         })
     }
 }
 
-/// Copies the replica, unless an intact one exists already. If the sources fail, the partial replica is deleted.
+/// Copies the replica, unless an intact one exists already. If the sources fail, a new partial replica is deleted.
 pub(crate) async fn run(node: &NodeContext, copy: &CopyTask) -> PullOutcome {
-    let CopyTask { storage, block, generation, range, rate } = copy;
+    let CopyTask { storage, block, generation, range, rate, resumes } = copy;
     let without_bad_sources = |result| PullOutcome { result, bad_sources: Vec::new() };
     let Some(volume) = node.volumes.get(storage) else {
         return without_bad_sources(Err((Code::NotFound, format!("storage {storage} is not on this node"))));
     };
-    let mut builder = match ReplicaBuilder::begin(volume, *block, *generation, range.length).await {
+    let start = match resumes {
+        true => ReplicaBuilder::resume(volume, *block, *generation, range.length).await,
+        false => ReplicaBuilder::begin(volume, *block, *generation, range.length).await,
+    };
+    let mut builder = match start {
         Ok(BuildStart::Started(builder)) => builder,
         Ok(BuildStart::AlreadyExists) => return without_bad_sources(Ok(())),
         Err(error) => return without_bad_sources(Err(error)),
     };
-    let PullOutcome { result, bad_sources } = pull(node, range, *rate, &mut builder).await;
+    let offset = builder.position();
+    let rest = PullRange { offset, length: ByteSize::new(range.length.get() - offset), ..range.clone() };
+    let PullOutcome { result, bad_sources } = match rest.length == ByteSize::ZERO {
+        true => without_bad_sources(Ok(())),
+        false => pull(node, &rest, *rate, &mut builder).await,
+    };
     let result = match result {
         Ok(()) => builder.finish().await.map(drop),
         Err(error) => {

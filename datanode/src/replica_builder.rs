@@ -26,6 +26,8 @@ pub(crate) struct ReplicaBuilder {
     buffered: BytesMut,
     checksum: crc32fast::Hasher,
     encryptor: Option<Encryptor>,
+    /// Whether the replica started from existing bytes, which a failure must not delete.
+    is_resumed: bool,
 }
 
 /// The outcome of starting a replica: its builder, or the fact that an intact replica exists.
@@ -48,9 +50,7 @@ impl ReplicaBuilder {
             volume.forget_deleted(block);
             match volume.begin(&begin) {
                 Err(StoreError::Stale { current }) if current == generation => {
-                    if volume.verify(block, generation, length).is_ok() {
-                        // An interrupted attempt may have renamed the file without syncing the directory.
-                        volume.sync_final(block, generation)?;
+                    if confirm_intact(volume, block, generation, length)? {
                         return Ok(true);
                     }
                     volume.delete(block, generation)?;
@@ -64,19 +64,47 @@ impl ReplicaBuilder {
         if exists {
             return Ok(BuildStart::AlreadyExists);
         }
-        let volume = Arc::clone(volume);
-        let buffered = BytesMut::new();
-        let checksum = crc32fast::Hasher::new();
-        Ok(BuildStart::Started(Self {
-            volume,
+        Ok(BuildStart::Started(Self::new(volume, block, generation, length)))
+    }
+
+    /// Like [`Self::begin`], but keeps the prefix that the volume has. The caller appends from [`Self::position`].
+    pub(crate) async fn resume(
+        volume: &Arc<Volume>,
+        block: BlockId,
+        generation: GenStamp,
+        length: ByteSize,
+    ) -> Result<BuildStart, (Code, String)> {
+        // First, because a repeated order must not reopen a replica that already counts.
+        if on_disk(volume, move |volume| confirm_intact(volume, block, generation, length)).await? {
+            return Ok(BuildStart::AlreadyExists);
+        }
+        let prefix = on_disk(volume, move |volume| match volume.resume_prefix(block, generation, length) {
+            Err(error) if error.is_damage() || matches!(error, StoreError::NoSuchReplica { .. }) => Ok(None),
+            result => result.map(Some),
+        });
+        let Some(prefix) = prefix.await? else { return Self::begin(volume, block, generation, length).await };
+        // A short last chunk is written again as a whole.
+        let written = if prefix == length.get() { prefix } else { prefix - prefix % CHUNK as u64 };
+        Ok(BuildStart::Started(Self { written, is_resumed: true, ..Self::new(volume, block, generation, length) }))
+    }
+
+    fn new(volume: &Arc<Volume>, block: BlockId, generation: GenStamp, length: ByteSize) -> Self {
+        Self {
+            volume: Arc::clone(volume),
             block,
             generation,
             length,
             written: 0,
-            buffered,
-            checksum,
+            buffered: BytesMut::new(),
+            checksum: crc32fast::Hasher::new(),
             encryptor: None,
-        }))
+            is_resumed: false,
+        }
+    }
+
+    /// Returns the offset in the block of the next appended byte.
+    pub(crate) fn position(&self) -> u64 {
+        self.written + self.buffered.len() as u64
     }
 
     /// Encrypts all appended bytes, if there is a key.
@@ -129,11 +157,15 @@ impl ReplicaBuilder {
         Ok(checksum.finalize())
     }
 
-    /// Deletes the partial replica. It is not resumed, because the next attempt may have other sources.
+    /// Deletes the partial replica, unless it was resumed.
     pub(crate) async fn abandon(self) {
-        let Self { block, generation, .. } = self;
+        let Self { block, generation, is_resumed, .. } = self;
+        let end = move |volume: &Volume| {
+            volume.detach_writer(block, generation);
+            if is_resumed { Ok(()) } else { volume.delete(block, generation) }
+        };
         // If this fails, the comparison of the inventory with the replicated state finds the leftover.
-        let _ = on_disk(&self.volume, move |volume| volume.delete(block, generation)).await;
+        let _ = on_disk(&self.volume, end).await;
     }
 
     async fn write(&mut self, mut data: Bytes) -> Result<(), (Code, String)> {
@@ -153,6 +185,15 @@ impl ReplicaBuilder {
         self.written += length;
         on_disk(&self.volume, move |volume| volume.append(block, generation, &[packet])).await
     }
+}
+
+/// Returns whether the volume has a complete and durable replica.
+fn confirm_intact(volume: &Volume, block: BlockId, generation: GenStamp, length: ByteSize) -> Result<bool, StoreError> {
+    if volume.verify(block, generation, length).is_err() {
+        return Ok(false);
+    }
+    // An interrupted attempt may have renamed the file without syncing the directory.
+    volume.sync_final(block, generation).map(|()| true)
 }
 
 /// Builds a packet with new checksums, because its chunk boundaries may differ from the source's boundaries.

@@ -233,6 +233,14 @@ impl DatanodeOrders {
         tasks.copies.abandon(now, is_alive)
     }
 
+    /// Withdraws the copy of a block if it completes a former replica whose volume has stopped.
+    pub(super) fn withdraw_resumed_copy(&self, block: BlockId, has_stopped: impl Fn(&BlockLocation) -> bool) {
+        let mut tasks = self.tasks();
+        if tasks.copies.get(block).is_some_and(|copy| copy.task.resumes && has_stopped(&copy.target)) {
+            tasks.copies.remove(block);
+        }
+    }
+
     /// Orders a stripe description to be stored next to a parity block, unless one is already ordered or the queue is
     /// full.
     pub(super) fn describe(&self, parity: BlockId, location: BlockLocation, task: impl FnOnce() -> v1::task::Kind) {

@@ -91,13 +91,17 @@ pub(crate) const fn spread_of(rule: Option<placement::Policy>) -> v1::Spread {
 pub(crate) fn opened_parts(file: OpenedFile, reader: &v1::Reader, datanodes: &DatanodeRegistry) -> v1::Opened {
     let locate_block = |block: LocatedExtentRow| {
         let mut replicas = datanodes.for_reader(&block.row.replicas, reader);
-        // Damaged replicas have intact chunks. They are marked as silent, so that readers of all versions try them last.
-        let damaged_replicas = if replicas.iter().all(|replica| replica.silent) { block.row.bad } else { Vec::new() };
+        // Former and damaged replicas have intact chunks. They are marked as silent, so that readers of all versions try them last.
+        let last_resorts = if replicas.iter().all(|replica| replica.silent) {
+            [block.row.former(), &block.row.bad].concat()
+        } else {
+            Vec::new()
+        };
         replicas.extend(datanodes.decoders(block.block, &block.decoders));
         replicas.extend(
-            datanodes.locations(&damaged_replicas).into_iter().map(|replica| v1::Location { silent: true, ..replica }),
+            datanodes.locations(&last_resorts).into_iter().map(|replica| v1::Location { silent: true, ..replica }),
         );
-        let nodes = [block.row.replicas, block.decoders, damaged_replicas].concat();
+        let nodes = [block.row.replicas, block.decoders, last_resorts].concat();
         v1::LocatedBlock {
             block: Some(block.block.into()),
             generation: block.row.generation.get(),

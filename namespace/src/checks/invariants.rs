@@ -489,6 +489,8 @@ fn check_blocks(rows: &DecodedRows, non_file_blocks: &BTreeSet<BlockId>) {
         let is_restored =
             rows.system.as_ref().and_then(|system| system.first_generation).is_some_and(|first| row.generation < first);
         assert!(row.is_readable() || !row.bad.is_empty() || is_restored, "{block} has no replica at all");
+        let may_have_former = row.stripe.is_none() && row.length.get() > 0 && !row.former().is_empty();
+        assert!(row.former.is_none() || may_have_former, "{block} has a needless list of former replicas");
         let storages: Vec<_> = row.locations().map(|location| location.storage).collect();
         let distinct_storages: BTreeSet<_> = storages.iter().collect();
         assert_eq!(distinct_storages.len(), storages.len(), "{block} lists a storage twice");

@@ -6,7 +6,7 @@ use crate::model::{AuditedOperation, BlockLocation, Error, Outcome, Reply};
 use crate::rules::replicas;
 use crate::rules::transaction::Transaction;
 
-/// Records a replica that was copied and read back. Issued by the leader.
+/// Records a replica that was copied or completed, and read back. Issued by the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct AddReplica {
     #[n(0)]
@@ -28,6 +28,7 @@ impl Operation for AddReplica {
         if row.replicas.contains(&location) {
             return Ok(Reply::Done);
         }
+        row.take_former(location.storage);
         if row.is_listed_on(location.storage) {
             return Err(Error::ReplicaInTheWay { block, storage: location.storage }.into());
         }

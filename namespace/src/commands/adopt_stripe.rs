@@ -143,7 +143,10 @@ fn add_member(txn: &mut Transaction<'_>, stripe: StripeId, member: &DescribedBlo
     let now = Some(txn.now);
     let dead = BlockRow { dead_at: now, delete_at: now, ..new_row(stripe, member) };
     match txn.rows.block(member.block)? {
-        Some(row) if is_same(&row, member) => txn.put_block(member.block, &BlockRow { stripe: Some(stripe), ..row }),
+        // A former replica may have become the only one since the backup. As an orphan, it is adopted or deleted.
+        Some(row) if is_same(&row, member) => {
+            txn.put_block(member.block, &BlockRow { stripe: Some(stripe), former: None, ..row })
+        }
         None => add_row(txn, member.block, dead),
         // Another block has the id. A member that no disk has keeps the positions of those behind it.
         Some(_) => {

@@ -91,6 +91,9 @@ fn add_member(
         _ if !row.is_protected_by(code) => StripeError::Unprotected(block).into(),
         BlockState::Committed => {
             row.stripe = Some(stripe);
+            // The parity replaces them, and the repair of stripes would never remove them.
+            let (generation, former) = (row.generation, row.former.take());
+            txn.discard_replicas(block, &mut row, generation, former.into_iter().flatten());
             txn.put_block(block, &row);
             return Ok(padded(row.length));
         }

@@ -3,11 +3,12 @@ use types::{BlockId, GenStamp, InodeId, StorageId};
 
 use crate::commands::operation::Operation;
 use crate::model::{AuditedOperation, Error, Outcome, Reply};
+use crate::rules::replicas;
 use crate::rules::transaction::Transaction;
 use crate::rules::writer::FileUnderLease;
 
 /// Raises the generation of the open block after its pipeline lost a datanode. Replicas that are not among the
-/// survivors become stale and are deleted.
+/// survivors no longer count.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct NextGeneration {
     #[n(0)]
@@ -35,8 +36,9 @@ impl Operation for NextGeneration {
             return Err(Error::NotEnoughReplicas { block, finished: 0, needed: 1 }.into());
         }
         row.replicas = surviving_replicas;
+        let is_acknowledged = row.length.get() > 0;
+        replicas::leave_out(txn, (block, &mut row), stale_replicas, is_acknowledged);
         row.generation = generation.next();
-        txn.discard_replicas(block, &mut row, generation, stale_replicas);
         txn.put_block(block, &row);
         Ok(Reply::Generation { generation: row.generation })
     }

@@ -7,7 +7,8 @@ use crate::rules::replicas;
 use crate::rules::transaction::Transaction;
 
 /// Removes a replica that is damaged, lost or one too many, unless no good one would be left (invariant 6). Of a block
-/// in a stripe it removes only damaged replicas. Issued by the leader.
+/// in a stripe it removes only damaged replicas. A former replica stays until the block has all its copies (invariant 19).
+/// Issued by the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct RemoveReplica {
     #[n(0)]
@@ -30,7 +31,11 @@ impl Operation for RemoveReplica {
             return Err(Error::from(StripeError::InStripe(block)).into());
         }
         let taken = replicas::take(&mut row.replicas, storage).or_else(|| replicas::take(&mut row.bad, storage));
-        let Some(location) = taken else { return Ok(Reply::Done) };
+        let former = row.take_former(storage);
+        let Some(location) = taken.or(former) else { return Ok(Reply::Done) };
+        if former.is_some() && row.missing() > 0 {
+            return Err(Error::from(StripeError::LowersMargin(block)).into());
+        }
         if !row.is_readable() {
             return Err(Error::LastReplica { block, storage }.into());
         }

@@ -11,7 +11,7 @@ use crate::model::{
 };
 use crate::rules::content::ContentEditor;
 use crate::rules::transaction::Transaction;
-use crate::rules::{classes, extents, journals};
+use crate::rules::{classes, extents, journals, replicas};
 
 /// Ends the recovery of a write journal: the records behind its checkpoint become extents of the file. They were acknowledged, so no
 /// quota or permission refuses them. Issued by the leader.
@@ -83,7 +83,7 @@ impl ReplayJournal {
         }
         let mut row = BlockRow { generation, length, replicas, recovery: None, ..row };
         classes::mark_committed(txn, &mut row);
-        txn.discard_replicas(block, &mut row, generation, left_out);
+        replicas::leave_out(txn, (block, &mut row), left_out, true);
         txn.put_block(block, &row);
         Ok(())
     }

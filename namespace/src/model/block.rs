@@ -3,7 +3,9 @@
 use encryption::{Cipher, DataKey};
 use minicbor::{Decode, Encode};
 use types::storage_class::{ClassId, ErasureCode};
-use types::{BlockId, BlockOffset, ByteSize, GenStamp, NodeId, SessionId, StorageId, StripeId, Timestamp};
+use types::{
+    BlockId, BlockOffset, ByteSize, ClusterLevel, GenStamp, NodeId, SessionId, StorageId, StripeId, Timestamp,
+};
 
 use crate::model::relay::LeaseGrant;
 use crate::model::spread::SpreadRule;
@@ -93,6 +95,11 @@ pub struct BlockRow {
     /// The cipher of the content, or `None` for plaintext and for parity. It never changes. Needs level 4.
     #[n(18)]
     pub cipher: Option<Cipher>,
+    /// Replicas that a writer or a recovery left out after bytes were acknowledged. Each is a prefix of the block, usually of an
+    /// earlier generation. They do not count, and are kept until they are completed or replaced. `None` instead of an empty list.
+    /// Needs level 5.
+    #[n(19)]
+    pub former: Option<Vec<BlockLocation>>,
 }
 
 /// The references of snapshots to a block.
@@ -134,6 +141,9 @@ impl BlockRequirements {
 }
 
 impl BlockRow {
+    /// The cluster level from which former replicas are kept.
+    pub(crate) const KEEPS_FORMER: ClusterLevel = ClusterLevel::new(5);
+
     /// Returns the row of an empty block that was just allocated on these volumes.
     pub const fn new(generation: GenStamp, state: BlockState, wanted: u8, replicas: Vec<BlockLocation>) -> Self {
         Self {
@@ -156,6 +166,7 @@ impl BlockRow {
             was_coded: None,
             described_on: None,
             cipher: None,
+            former: None,
         }
     }
 
@@ -211,9 +222,26 @@ impl BlockRow {
         !self.replicas.is_empty()
     }
 
-    /// Returns the volumes of the good and the damaged replicas.
+    /// Returns the former replicas.
+    pub fn former(&self) -> &[BlockLocation] {
+        self.former.as_deref().unwrap_or_default()
+    }
+
+    /// Removes the former replica on a volume from the row, and returns it.
+    pub(crate) fn take_former(&mut self, storage: StorageId) -> Option<BlockLocation> {
+        let location = self.former.as_mut()?.extract_if(.., |location| location.storage == storage).next();
+        self.former.take_if(|former| former.is_empty());
+        location
+    }
+
+    /// Returns the replicas that are not scheduled for deletion: good, damaged and former.
+    pub(crate) fn retained(&self) -> impl Iterator<Item = &BlockLocation> {
+        self.replicas.iter().chain(&self.bad).chain(self.former())
+    }
+
+    /// Returns the volumes of the good, damaged and former replicas.
     pub fn volumes(&self) -> impl Iterator<Item = StorageId> {
-        self.replicas.iter().chain(&self.bad).map(|location| location.storage)
+        self.retained().map(|location| location.storage)
     }
 
     /// Returns the length if it is final, and otherwise zero.
@@ -221,9 +249,9 @@ impl BlockRow {
         if self.state == BlockState::Committed { self.length.get() } else { 0 }
     }
 
-    /// Returns all replicas that may be on a disk: good, bad and being deleted.
+    /// Returns all replicas that may be on a disk: good, bad, former and being deleted.
     pub fn locations(&self) -> impl Iterator<Item = &BlockLocation> {
-        self.replicas.iter().chain(&self.bad).chain(&self.leaving)
+        self.retained().chain(&self.leaving)
     }
 
     /// Returns whether any of [`Self::locations`] is on a volume.

@@ -57,6 +57,7 @@ pub const fn parity_length(code: ErasureCode, column_length: ByteSize) -> ByteSi
 
 /// A unit of redundancy: a replicated block, or a stripe.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "most values are blocks, and a box would cost each an allocation")]
 pub enum ProtectedData {
     Block(BlockId, BlockRow),
     Stripe(Stripe),

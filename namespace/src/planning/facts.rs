@@ -189,13 +189,16 @@ impl ClusterFacts {
 
     /// Returns whether a volume could take a copy of a block if it were healthy and had room.
     pub(super) fn admits(&self, volume: &Candidate, row: &BlockRow) -> bool {
+        !row.is_listed_on(volume.location.storage) && self.adds_host(volume, row)
+    }
+
+    /// Returns whether a good replica on a volume would count as a further copy of a block.
+    pub(super) fn adds_host(&self, volume: &Candidate, row: &BlockRow) -> bool {
         let occupies_host = |replica: &BlockLocation| {
             !self.draining_volumes.contains(&replica.storage)
                 && self.live(replica).is_some_and(|member| member.candidate.host == volume.host)
         };
-        self.availability(volume.location) == Availability::InService
-            && !row.is_listed_on(volume.location.storage)
-            && !row.replicas.iter().any(occupies_host)
+        self.availability(volume.location) == Availability::InService && !row.replicas.iter().any(occupies_host)
     }
 
     pub fn node_availability(&self, node: NodeId) -> Availability {

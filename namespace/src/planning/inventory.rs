@@ -194,6 +194,10 @@ fn judge_unexpected(row: &BlockRow, storage: StorageId, stored: &Stored, facts: 
     if contains_storage(&row.replicas, storage) {
         return if is_match { InventoryVerdict::Leave } else { judge_missing(row, storage) };
     }
+    // A former replica that matches was completed under an earlier leader. Repair handles the others.
+    if contains_storage(row.former(), storage) {
+        return if is_match { InventoryVerdict::Adopt } else { InventoryVerdict::Wait };
+    }
     // Until the block is fully replicated, any replica may still be needed (invariant 2).
     if needs_replicas(row, facts) {
         return if is_match { InventoryVerdict::Adopt } else { InventoryVerdict::Wait };

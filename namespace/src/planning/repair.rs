@@ -2,7 +2,7 @@
 //!
 //! 1. No plan removes the last good replica on a live storage, or goes below the wanted number of them.
 //! 2. No plan puts two replicas on one host, except to move one off a volume that is drained.
-//! 3. A replica is never copied to a storage that holds, or is still deleting, one of the same block.
+//! 3. A replica is never copied to a storage that holds, or is still deleting, one of the same block, except to complete a former one.
 //! 4. A replica on a draining datanode or volume is a source but does not count. One on a datanode in maintenance
 //!    counts even while it is offline, but never justifies a removal.
 //! 5. A block with enough replicas in too few racks first gets a copy in another rack. One of the replicas that share a
@@ -32,7 +32,7 @@ pub enum RepairStep {
     Copy { sources: Vec<BlockLocation>, target: BlockLocation },
     /// Remove a surplus good replica, or one on a dead storage that has been replaced.
     RemoveExcess { replica: BlockLocation },
-    /// Remove a damaged replica that is no longer needed, or that blocks the only target for a good one.
+    /// Remove a damaged or former replica that is no longer needed, or a damaged one that blocks the only target for a good one.
     DropBad { replica: BlockLocation },
 }
 
@@ -164,9 +164,11 @@ pub(super) fn plan_for(
     Some((urgency(true), plan_cleanup(row, facts, &reliable_volumes, wanted_copies, block_seed(block, seed))?))
 }
 
-/// Returns a copy that is put together from the intact chunks of damaged replicas, for a block without a good one. It may fail.
+/// Returns a copy for a block without a good replica, from its former replicas and the intact chunks of damaged ones. It may fail.
 pub fn salvage(block: BlockId, row: &BlockRow, facts: &ClusterFacts, seed: u64) -> Option<RepairStep> {
-    let is_possible = row.stripe.is_none() && health(row, facts).missing() && facts.sources(&row.bad).len() >= 2;
+    let has_sources = facts.sources(&row.bad).len() >= 2 || !facts.sources(row.former()).is_empty();
+    let is_possible =
+        row.state == BlockState::Committed && row.stripe.is_none() && health(row, facts).missing() && has_sources;
     let planner = CopyPlanner { row, facts, counted: &[], purpose: Purpose::Protection, seed: block_seed(block, seed) };
     if is_possible { planner.copy_to_any_rack() } else { None }
 }
@@ -224,8 +226,21 @@ impl CopyPlanner<'_> {
             .map(|target| self.copy_to(target))
     }
 
-    /// Ranks all eligible volumes and returns the best.
+    /// Returns the best eligible volume. That of a former replica comes last: it has just failed, which its heartbeats may not show yet.
     fn best_target(&self, is_eligible: &dyn Fn(&VolumeFacts) -> bool) -> Option<BlockLocation> {
+        let Self { row, facts, purpose, .. } = *self;
+        let may_complete = |volume: &VolumeFacts| {
+            is_eligible(volume)
+                && availability::is_running(&volume.candidate.location, facts)
+                && facts.usable_space(&volume.candidate, purpose) >= row.length
+                && facts.adds_host(&volume.candidate, row)
+        };
+        let former = || row.former().iter().copied().find(|location| facts.live(location).is_some_and(may_complete));
+        self.best_unused_volume(is_eligible).or_else(former)
+    }
+
+    /// Ranks all eligible volumes without a replica, and returns the best.
+    fn best_unused_volume(&self, is_eligible: &dyn Fn(&VolumeFacts) -> bool) -> Option<BlockLocation> {
         let Self { row, facts, purpose, seed, .. } = *self;
         if facts.room_summary(purpose).largest < row.length {
             return None;
@@ -259,7 +274,8 @@ impl CopyPlanner<'_> {
     }
 
     fn copy_to(&self, target: BlockLocation) -> RepairStep {
-        RepairStep::Copy { sources: self.facts.all_sources(self.row), target }
+        let former = self.facts.sources(self.row.former().iter().filter(|location| **location != target));
+        RepairStep::Copy { sources: [self.facts.all_sources(self.row), former].concat(), target }
     }
 }
 
@@ -275,7 +291,18 @@ fn drop_corrupt_replica(row: &BlockRow) -> Option<RepairStep> {
     row.bad.first().map(|replica| RepairStep::DropBad { replica: *replica })
 }
 
-/// Chooses a damaged, lost or surplus replica to remove from a block that has enough copies on `live_volumes`.
+/// Returns whether a block has the margin that a former replica could give it.
+fn is_replaced(former: &BlockLocation, row: &BlockRow, facts: &ClusterFacts) -> bool {
+    let margin = Margin::of_replicas(row, |location| availability::dependable_domain(location, facts));
+    let wanted = facts.wanted_margin(row);
+    let rack = |location: &BlockLocation| facts.members.get(&location.storage).map(|volume| &volume.candidate.rack);
+    let adds_rack = rack(former).is_some()
+        && facts.availability(*former) != Availability::Draining
+        && row.replicas.iter().all(|replica| rack(replica) != rack(former));
+    margin.hosts >= wanted.hosts && (margin.racks >= wanted.racks || !adds_rack)
+}
+
+/// Chooses a damaged, former, lost or surplus replica to remove from a block that has enough copies on `live_volumes`.
 fn plan_cleanup(
     row: &BlockRow,
     facts: &ClusterFacts,
@@ -283,7 +310,9 @@ fn plan_cleanup(
     wanted_copies: usize,
     seed: u64,
 ) -> Option<RepairStep> {
-    if let Some(replica) = row.bad.first() {
+    if let Some(replica) =
+        row.bad.first().or_else(|| row.former().iter().find(|former| is_replaced(former, row, facts)))
+    {
         return Some(RepairStep::DropBad { replica: *replica });
     }
     if row.replicas.len() <= wanted_copies || availability::dependable(row, facts).next().is_none() {

@@ -191,7 +191,7 @@ pub(crate) fn drop_block(txn: &mut Transaction<'_>, block: BlockId, row: &BlockR
     }
     let removal = DeletedReplica { due, block, generation: row.newest_generation() };
     // Leaving replicas are already scheduled for removal.
-    for location in row.replicas.iter().chain(&row.bad) {
+    for location in row.retained() {
         txn.schedule_removal(*location, &removal, Some(row.length));
     }
     txn.remove(key::block(block));

@@ -40,14 +40,26 @@ pub(crate) fn check_writes(
     }
     for (block, old) in old_margins {
         let Some((row, new)) = after.margin_of(block)? else { continue };
-        // A block that is unreadable for the moment has no margin to compare. Anything that it gives up may be its way back.
-        let is_endangered =
-            new == Margin::LOST && txn.rows.base().block(block)?.is_none_or(|old| has_given_up(&old, &row));
-        if is_endangered || !new.keeps(old, wanted.margin_of(&row)) {
+        if gives_up_last_resort(txn, (block, &row), new)? || !new.keeps(old, wanted.margin_of(&row)) {
             return Err(Error::from(StripeError::LowersMargin(block)).into());
         }
     }
     Ok(())
+}
+
+/// Returns whether a step has removed something that no margin counts, and that the block may still need at its new `margin`.
+fn gives_up_last_resort(
+    txn: &Transaction<'_>,
+    (block, new): (BlockId, &BlockRow),
+    margin: Margin,
+) -> Result<bool, ViewError> {
+    if i16::from(margin.hosts) + 1 >= i16::from(new.wanted.max(1)) {
+        return Ok(false);
+    }
+    let old = txn.rows.base().block(block)?;
+    let drops_former = old.as_ref().is_some_and(|old| old.former().len() > new.former().len());
+    // A block that is unreadable for the moment has no margin to compare. Anything that it gives up may be its way back.
+    Ok(drops_former || (margin == Margin::LOST && old.is_none_or(|old| has_given_up(&old, new))))
 }
 
 fn has_given_up(old: &BlockRow, new: &BlockRow) -> bool {

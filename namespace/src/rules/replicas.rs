@@ -1,4 +1,4 @@
-//! Helpers for the good, damaged and leaving replicas of a committed block.
+//! Helpers for the good, damaged, former and leaving replicas of a block.
 
 use types::{BlockId, GenStamp, StorageId};
 
@@ -28,5 +28,20 @@ pub(crate) fn drop_bad_if_enough(txn: &mut Transaction<'_>, block: BlockId, row:
     if row.missing() == 0 && row.is_readable() {
         let bad = std::mem::take(&mut row.bad);
         txn.discard_replicas(block, row, row.generation, bad);
+    }
+}
+
+/// Disposes of the replicas that the writer or the recovery of an open block has left out. They are kept as former replicas if the block
+/// has acknowledged bytes (invariant 19), and deleted up to the generation of `row` otherwise.
+pub(crate) fn leave_out(
+    txn: &mut Transaction<'_>,
+    (block, row): (BlockId, &mut BlockRow),
+    left_out: Vec<BlockLocation>,
+    is_acknowledged: bool,
+) {
+    if !is_acknowledged || txn.level() < BlockRow::KEEPS_FORMER {
+        txn.discard_replicas(block, row, row.generation, left_out);
+    } else if !left_out.is_empty() {
+        row.former.get_or_insert_default().extend(left_out);
     }
 }

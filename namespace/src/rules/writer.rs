@@ -12,7 +12,7 @@ use crate::model::{
 };
 use crate::rules::home::InodeLocation;
 use crate::rules::transaction::Transaction;
-use crate::rules::{accounting, classes, garbage, xattr};
+use crate::rules::{accounting, classes, garbage, replicas, xattr};
 
 /// A leased file that is loaded for a change.
 pub(crate) struct FileUnderLease {
@@ -213,11 +213,11 @@ impl FileUnderLease {
         let (reported_replicas, unfinished_replicas) = Transaction::split(&row, block, &written.replicas)?;
         check_finished(block, reported_replicas.len(), min_replicas, row.wanted)?;
         self.extend_file(txn, written, &row)?;
+        let is_acknowledged = row.length > ByteSize::ZERO;
         row.length = written.length;
         row.live = written.length;
         row.replicas = reported_replicas;
-        let generation = row.generation;
-        txn.discard_replicas(block, &mut row, generation, unfinished_replicas);
+        replicas::leave_out(txn, (block, &mut row), unfinished_replicas, is_acknowledged);
         self.commit_block(txn, block, row)?;
         Ok(())
     }
@@ -292,7 +292,7 @@ impl FileUnderLease {
         Ok(())
     }
 
-    /// Commits the open block with the length and the replicas that a recovery agreed on.
+    /// Commits the open block with the length and the replicas that a recovery agreed on, which may be former ones.
     pub(crate) fn finish_recovered(
         &mut self,
         txn: &mut Transaction<'_>,
@@ -300,17 +300,20 @@ impl FileUnderLease {
         mut row: BlockRow,
     ) -> Outcome<()> {
         let BlockDone { block, generation, length, .. } = *recovered;
+        let completed: Vec<_> = recovered.replicas.iter().filter_map(|storage| row.take_former(*storage)).collect();
+        row.replicas.extend(completed);
         let (reported_replicas, stale_replicas) = Transaction::split(&row, block, &recovered.replicas)?;
         if reported_replicas.is_empty() {
             return Err(Error::NotEnoughReplicas { block, finished: 0, needed: 1 }.into());
         }
         self.extend_file(txn, recovered, &row)?;
+        let is_acknowledged = row.length > ByteSize::ZERO;
         row.length = length;
         row.live = length;
         row.generation = generation;
         row.recovery = None;
         row.replicas = reported_replicas;
-        txn.discard_replicas(block, &mut row, generation, stale_replicas);
+        replicas::leave_out(txn, (block, &mut row), stale_replicas, is_acknowledged);
         Ok(self.commit_block(txn, block, row)?)
     }
 

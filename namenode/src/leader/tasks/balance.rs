@@ -412,6 +412,7 @@ fn begin_move(ctx: &LeaderContext, bandwidth: ByteSize, planned_move: &BalanceMo
         sources: ctx.datanodes.locations(sources),
         instead_of: planned_move.source.storage.as_bytes().to_vec(),
         rate: bandwidth.get(),
+        resumes: false,
         // The token is signed when the order is sent, because it could expire in the queue.
         token: None,
     };

@@ -10,6 +10,7 @@
 //!    that were visible to readers, or no replica survives and a silent datanode may still have one.
 //! 3. The recovery of a write journal waits for a replica that has all syncs. It also runs in safe mode, because the
 //!    file is unreadable until it completes.
+//! 4. Former replicas decide the length only if each listed replica is dead or lacks visible bytes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -57,6 +58,10 @@ struct RecoveryAttempt {
     /// The records of a journal, from the first replica that has ended.
     tail: JournalTail,
     replicas: Vec<BlockLocation>,
+    /// The former replicas, until they take the place of `replicas`.
+    former: Vec<BlockLocation>,
+    /// Whether they have done so. They may then lack the last bytes, even if their datanodes have never restarted.
+    uses_former: bool,
     phase_started_at: Instant,
     /// The storages that have not replied in the current phase.
     awaiting_reply: BTreeSet<StorageId>,
@@ -178,25 +183,20 @@ impl Recovery {
         let UnclosedFile { block, row, block_size, kept_inline, journal } = file;
         info!(%block, %generation, visible = %row.length, "block recovery started");
         let only_visible = self.only_visible.contains(&block);
-        for location in &row.replicas {
-            let offer = v1::OfferReplica {
-                storage: location.storage.as_bytes().to_vec(),
-                block: Some(block.into()),
-                generation: generation.get(),
-            };
-            ctx.status.orders.order(block, *location, Order::Offer(offer));
-        }
-        let attempt = RecoveryAttempt {
+        let mut attempt = RecoveryAttempt {
             generation,
             bounds: RecoveryBounds { visible: row.length, block_size, only_visible },
             kept_inline,
             journal,
             tail: JournalTail::default(),
-            awaiting_reply: row.replicas.iter().map(|location| location.storage).collect(),
+            awaiting_reply: BTreeSet::new(),
             replicas: row.replicas,
+            former: row.former.unwrap_or_default(),
+            uses_former: false,
             phase_started_at: Instant::now(),
             phase: RecoveryPhase::Offering(Vec::new()),
         };
+        attempt.order_offers(ctx, block);
         self.attempts.insert(block, attempt);
     }
 
@@ -268,6 +268,13 @@ impl RecoveryAttempt {
                     self.order_finalization(ctx, block, decision);
                     RecoveryAction::Wait
                 }
+                None if !self.former.is_empty() && !is_any_alive(ctx, &self.awaiting_reply) => {
+                    warn!(%block, "no listed replica has all visible bytes; recovering from former replicas");
+                    self.replicas = std::mem::take(&mut self.former);
+                    self.uses_former = true;
+                    self.order_offers(ctx, block);
+                    RecoveryAction::Wait
+                }
                 None => {
                     warn!(
                         %block, visible = %self.bounds.visible, ?offers,
@@ -307,6 +314,20 @@ impl RecoveryAttempt {
         ReplayJournal { recovered, records, mtime, grace_nanos }.into()
     }
 
+    fn order_offers(&mut self, ctx: &LeaderContext, block: BlockId) {
+        for location in &self.replicas {
+            let offer = v1::OfferReplica {
+                storage: location.storage.as_bytes().to_vec(),
+                block: Some(block.into()),
+                generation: self.generation.get(),
+            };
+            ctx.status.orders.order(block, *location, Order::Offer(offer));
+        }
+        self.awaiting_reply = self.replicas.iter().map(|location| location.storage).collect();
+        self.phase_started_at = Instant::now();
+        self.phase = RecoveryPhase::Offering(Vec::new());
+    }
+
     fn order_finalization(&mut self, ctx: &LeaderContext, block: BlockId, decision: RecoveryDecision) {
         ctx.status.orders.withdraw(block);
         let survives = |location: &&BlockLocation| decision.survivors.contains(&location.storage);
@@ -335,6 +356,7 @@ impl RecoveryAttempt {
         match (outcome, &mut self.phase) {
             (Ok(StepOutcome::Offered(offer)), RecoveryPhase::Offering(offers)) => {
                 let RecoveryOffer { length, intact, reaches_sync_mark, has_all_syncs } = offer;
+                let intact = intact && !self.uses_former;
                 debug!(%block, %storage, %length, intact, "replica offered for recovery");
                 offers.push(ReplicaOffer { storage, length, intact, reaches_sync_mark, has_all_syncs });
             }
@@ -388,6 +410,8 @@ mod tests {
             journal: None,
             tail: JournalTail::default(),
             replicas: Vec::new(),
+            former: Vec::new(),
+            uses_former: false,
             phase_started_at: Instant::now(),
             awaiting_reply: BTreeSet::from([storage(1), storage(2)]),
             phase: RecoveryPhase::Offering(Vec::new()),

@@ -54,6 +54,7 @@ fn row(replicas: &[u8], length: u64) -> BlockRow {
         was_coded: None,
         described_on: None,
         cipher: None,
+        former: None,
     }
 }
 

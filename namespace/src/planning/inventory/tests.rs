@@ -46,6 +46,7 @@ fn row(replicas: &[u8], bad: &[u8], leaving: &[u8]) -> BlockRow {
         was_coded: None,
         described_on: None,
         cipher: None,
+        former: None,
     }
 }
 

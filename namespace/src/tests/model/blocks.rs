@@ -65,6 +65,7 @@ impl ReferenceModel {
             was_coded: None,
             described_on: None,
             cipher: None,
+            former: None,
         };
         file.blocks.insert(block, row);
         NewBlock { block, generation: GenStamp::FIRST, targets: targets.to_vec(), cipher: None }

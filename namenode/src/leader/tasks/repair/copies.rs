@@ -39,6 +39,7 @@ impl CopyOrder<'_> {
             length: self.row.length.get(),
             sources: ctx.datanodes.locations(self.sources),
             rate: self.rate,
+            resumes: self.row.former().contains(&self.target),
             ..Default::default()
         }
     }
@@ -53,7 +54,7 @@ pub(in crate::leader) fn order_copy(ctx: &LeaderContext, order: &CopyOrder<'_>, 
     info!(%block, node = %target.node, live = urgency.live, wanted = row.copies(), "replica copy planned");
     let is_good_source = |source: &&BlockLocation| {
         let is_alive = facts.live(source).is_some_and(|member| member.liveness == Liveness::Alive);
-        source.storage.is_decoder() || (is_alive && !row.bad.contains(source))
+        source.storage.is_decoder() || (is_alive && !row.bad.contains(source) && !row.former().contains(source))
     };
     let good_sources = sources.iter().take_while(is_good_source).count();
     ctx.status.orders.copy(block, PlannedCopy { target, urgency, good_sources, reads, task: order.task(ctx) });

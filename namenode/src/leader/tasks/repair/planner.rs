@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use namespace::command::{Command, RemoveReplica};
 use namespace::margin::Margin;
 use namespace::repair::{self, Liveness, RepairStep, Urgency};
-use namespace::row::BlockRow;
+use namespace::row::{BlockRow, BlockState};
 use namespace::stripe::Stripe;
 use namespace::stripes::{StripeFacts, StripeWork};
 use namespace::view::{View, ViewError};
@@ -29,6 +29,8 @@ const BACKLOG_TIME: Duration = Duration::from_millis(30);
 /// A failed copy is planned again after this time, unless a scan finds its block earlier.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 const MAX_RETRIES: usize = 100_000;
+/// The maximum number of blocks with former replicas that are planned at each poll. Scans find the rest.
+const MAX_POLLED: usize = 10_000;
 /// Lost replicas stay listed until no copy was needed for this time. Their removals would delay the copies.
 const REMOVAL_DELAY: Duration = Duration::from_secs(5);
 
@@ -60,6 +62,8 @@ pub(super) struct RepairPlanner {
     /// The last time at which a copy was planned in place of a lost replica.
     replaced_at: Option<Instant>,
     retries: VecDeque<(Instant, BlockId)>,
+    /// The blocks with former replicas. They are planned at each poll, because no survey follows a short outage of a datanode.
+    with_former: BTreeSet<BlockId>,
     verifications: Verifications,
     stripes: StripeRepair,
     moves: MediumMoves,
@@ -78,7 +82,13 @@ impl RepairPlanner {
         self.verifications.expire(facts.members.len());
         self.stripes.expire(ctx, &facts);
         let is_alive = |storage| facts.members.get(&storage).is_some_and(|member| member.liveness != Liveness::Dead);
-        ctx.status.orders.abandon(ctx.settings.repair.copy_timeout, is_alive)
+        let mut blocks = ctx.status.orders.abandon(ctx.settings.repair.copy_timeout, is_alive);
+        for block in std::mem::take(&mut self.with_former) {
+            // The copy may have been ordered before the failure showed. Another volume must not wait until this one is dead.
+            ctx.status.orders.withdraw_resumed_copy(block, |target| !availability::is_dependable(target, &facts));
+            blocks.push(block);
+        }
+        blocks
     }
 
     /// Plans the blocks and stripes that have changed or are due.
@@ -88,6 +98,10 @@ impl RepairPlanner {
         events: &mut RoundEvents,
     ) -> Result<(), ViewError> {
         let now = Instant::now();
+        for block in &events.failed_copies {
+            // The next poll must not shorten the delay.
+            self.with_former.remove(block);
+        }
         let failed = events.failed_copies.drain(..).take(MAX_RETRIES - self.retries.len());
         self.retries.extend(failed.map(|block| (now + RETRY_DELAY, block)));
         let mut blocks: BTreeSet<BlockId> = &events.under_replicated | &events.changed;
@@ -154,6 +168,9 @@ impl RepairPlanner {
         if round.is_suspended || !round.planned.insert(block) {
             return;
         }
+        if row.former.is_some() && self.with_former.len() < MAX_POLLED {
+            self.with_former.insert(block);
+        }
         if ctx.status.orders.is_copying(block) {
             if repair::health(row, facts).short() {
                 ctx.status.orders.expedite(block, Urgency::from_margin(availability::margin(row, facts)));
@@ -161,7 +178,8 @@ impl RepairPlanner {
             return;
         }
         let mut planned = repair::plan(block, row, facts, SEED);
-        if !row.bad.is_empty() && repair::health(row, facts).missing() && self.last_resort.begin(block) {
+        let has_last_resort = !row.bad.is_empty() || (row.former.is_some() && row.state == BlockState::Committed);
+        if has_last_resort && repair::health(row, facts).missing() && self.last_resort.begin(block) {
             verify_damaged(ctx, block, row, facts);
             planned = repair::salvage(block, row, facts, SEED).map(|step| (Urgency::from_margin(Margin::LOST), step));
         }
