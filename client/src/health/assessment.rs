@@ -102,6 +102,7 @@ pub struct Assessment {
     pub(super) links: Vec<BrokenLink>,
     pub(super) incidents: Vec<Incident>,
     pub(super) stuck_locks: Vec<v1::StuckLocks>,
+    pub(super) open_files: Vec<v1::DegradedOpenFile>,
     /// The reason why each host was refused, keyed by IP address.
     pub(super) refused_hosts: BTreeMap<String, String>,
     /// The errors of [`Self::probe`].
@@ -135,6 +136,7 @@ impl From<Facts> for Assessment {
             links: Vec::new(),
             incidents: Vec::new(),
             stuck_locks: Vec::new(),
+            open_files: Vec::new(),
             refused_hosts: BTreeMap::new(),
             failed_writes: BTreeMap::new(),
         }
@@ -168,6 +170,7 @@ impl Assessment {
                 cluster.links = examination.links;
                 cluster.incidents = examination.incidents;
                 cluster.stuck_locks = examination.stuck_locks;
+                cluster.open_files = examination.open_files;
                 cluster.subscriptions.insert(examination.subscriptions).sort_by_key(|status| Reverse(status.lag_ms));
                 cluster.refused_hosts = examination.refused_hosts;
             }

@@ -63,7 +63,7 @@ pub enum Cause {
     DrainedVolume,
     /// Too few datanodes are alive and in service for the replication.
     TooFewDatanodes,
-    /// A file is held by an unresponsive writer, or its recovery cannot complete.
+    /// A file is held by an unresponsive writer, its writer keeps it from being repaired, or its recovery cannot complete.
     StuckFile,
     /// A client has lost writes that it had acknowledged.
     LostWrites,

@@ -5,7 +5,7 @@
 mod agreement;
 mod classes;
 mod datanodes;
-mod files;
+pub(super) mod files;
 mod incidents;
 mod keyring;
 mod links;

@@ -4,6 +4,7 @@ use proto::v1;
 use types::{Code, NodeId, count};
 
 use super::Assessment;
+use super::findings::files::degraded_open_file;
 use crate::admin::Admin;
 use crate::admin::status::{Liveness, Service};
 use crate::model::config::Config;
@@ -40,7 +41,7 @@ impl Assessment {
             Err(fault) if fault.code() == Code::NotSupported => self.check_with_last_scan(datanodes),
             reply => reply.map(tonic::Response::into_inner),
         };
-        let v1::CheckStopReply { unreadable_blocks, refusal } =
+        let v1::CheckStopReply { unreadable_blocks, refusal, open_files } =
             reply.map_err(|fault| Error::new("check the stop of", "datanodes", fault))?;
         if unreadable_blocks > 0 {
             let blocks = count(unreadable_blocks, "block has", "blocks have");
@@ -48,6 +49,7 @@ impl Assessment {
             let decoding = if has_stripes { " and cannot be decoded" } else { "" };
             obstacles.push(format!("{blocks} no other replica that can be read{decoding}"));
         }
+        obstacles.extend(open_files.iter().map(|file| degraded_open_file(file).what));
         let mut stopping = self.datanodes().filter(|datanode| datanodes.contains(&datanode.node));
         if stopping.any(|datanode| datanode.liveness == Liveness::Alive && datanode.service != Service::Decommissioned)
         {
@@ -63,7 +65,7 @@ impl Assessment {
         let message = "the leader runs an older version, which checks only one datanode, and only after its first scan"
             .to_owned();
         let tally = datanode.and_then(|datanode| datanode.tally).ok_or(Fault::refused(Code::NotSupported, message))?;
-        Ok(v1::CheckStopReply { unreadable_blocks: tally.last, refusal: None })
+        Ok(v1::CheckStopReply { unreadable_blocks: tally.last, ..Default::default() })
     }
 
     pub(super) fn lost_majority(&self, stopping: &[NodeId]) -> Option<String> {

@@ -49,6 +49,11 @@ impl Recalls {
         }
     }
 
+    /// Requests a writer to end the open block of a file. Unlike a delegation, the block is not revoked if the writer ignores this.
+    pub(super) fn recall_block(&self, writer: SessionId, file: InodeId) {
+        self.watches.recall(writer, file);
+    }
+
     /// Returns whether a delegation would conflict with other clients. Watchers of the directory are requested to drop
     /// their watches.
     pub(crate) fn is_contended(&self, directory: InodeId, session: SessionId, now: Instant) -> bool {

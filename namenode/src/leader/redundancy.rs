@@ -1,12 +1,13 @@
 //! The redundancy of all blocks, as measured by the latest scans.
 //!
 //! In a large cluster the counts are the sum of two scans: the survey covers the data on affected volumes, and the
-//! audit covers the rest.
+//! audit covers the rest. A third, frequent pass adds the open blocks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use namespace::margin::Margin;
+use namespace::query::OpenBlock;
 use namespace::repair::drain::{DrainCounts, DrainTally};
 use namespace::repair::{self, ClusterFacts};
 use namespace::row::{BlockLocation, BlockRow, BlockState};
@@ -32,6 +33,8 @@ pub(super) struct BlockCounts {
     exposed: u64,
     /// The lowest margin of any block that a file or a snapshot holds.
     margin: Option<Margin>,
+    /// Whether a complete scan has no margin because it found no committed block.
+    has_no_data: bool,
     /// The bytes of replicas that no file refers to, in blocks that are in use.
     overwritten: u64,
     has_sparse_blocks: bool,
@@ -42,12 +45,15 @@ pub(super) struct BlockCounts {
 
 impl BlockCounts {
     pub(super) fn add(&mut self, row: &BlockRow, facts: &ClusterFacts) {
-        let health = repair::health(row, facts);
         self.add_row(row);
-        // The writer is responsible for the replicas of an open block.
-        if row.state != BlockState::Committed {
-            return;
+        if row.state == BlockState::Committed {
+            self.add_redundancy(row, facts);
         }
+    }
+
+    /// Counts the missing replicas and the margin of a block with acknowledged bytes.
+    pub(super) fn add_redundancy(&mut self, row: &BlockRow, facts: &ClusterFacts) {
+        let health = repair::health(row, facts);
         self.under_replicated += u64::from(health.short() && !repair::is_on_every_host(row, facts));
         self.missing += u64::from(health.missing());
         self.crowded += u64::from(repair::is_crowded(row, facts));
@@ -88,14 +94,14 @@ impl BlockCounts {
         }
     }
 
-    fn add_survey(&mut self, survey: &Self) {
-        self.under_replicated += survey.under_replicated;
-        self.corrupt_replicas += survey.corrupt_replicas;
-        self.missing += survey.missing;
-        self.crowded += survey.crowded;
-        self.exposed += survey.exposed;
-        self.margin = self.margin.map(|margin| margin.least(survey.margin.unwrap_or(margin)));
-        self.absent.clone_from(&survey.absent);
+    /// Adds the defects that another pass has found. A margin that is unknown stays so.
+    fn add_defects(&mut self, other: &Self) {
+        self.under_replicated += other.under_replicated;
+        self.corrupt_replicas += other.corrupt_replicas;
+        self.missing += other.missing;
+        self.crowded += other.crowded;
+        self.exposed += other.exposed;
+        self.margin = self.margin.map(|margin| margin.least(other.margin.unwrap_or(margin)));
     }
 
     fn add_row(&mut self, row: &BlockRow) {
@@ -122,6 +128,7 @@ impl BlockCounts {
     /// Finishes a scan. The margin is discarded if the scan began during reconciliation, because it counted replicas
     /// that may not exist. `absent_path` returns the path of a volume that its running datanode does not report.
     pub(super) fn finish(&mut self, absent_path: impl Fn(BlockLocation) -> Option<Vec<u8>>, was_reconciling: bool) {
+        self.has_no_data = self.margin.is_none();
         self.margin = self.margin.filter(|_| !was_reconciling);
         let absent = std::mem::take(&mut self.unavailable).into_iter().filter_map(|(storage, (node, replicas))| {
             let path = absent_path(BlockLocation { node, storage })?;
@@ -139,6 +146,9 @@ struct ScanResults {
     audit: Option<(BlockCounts, Instant)>,
     tallies: BTreeMap<NodeId, DrainTally>,
     survey: Option<(BlockCounts, Instant)>,
+    open: BlockCounts,
+    /// The open blocks that repair has awaited since an earlier recall.
+    overdue: Vec<OpenBlock>,
     /// Set while the survey of a new loss is incomplete.
     is_counting: bool,
     copies: usize,
@@ -157,7 +167,14 @@ impl ScanResults {
     fn counts(&self) -> Option<(BlockCounts, Instant)> {
         let loss = self.survey.as_ref().filter(|(survey, _)| survey.blocks > 0);
         let (mut counts, at) = self.audit.clone().or_else(|| loss.map(|(_, at)| (BlockCounts::default(), *at)))?;
-        self.survey.iter().for_each(|(survey, _)| counts.add_survey(survey));
+        if let Some((survey, _)) = &self.survey {
+            counts.add_defects(survey);
+            counts.absent.clone_from(&survey.absent);
+        }
+        counts.add_defects(&self.open);
+        if counts.has_no_data {
+            counts.margin = self.open.margin;
+        }
         Some((counts, at))
     }
 }
@@ -198,6 +215,18 @@ impl RedundancyStatus {
         let mut results = self.0.lock();
         results.survey = Some((counts, Instant::now()));
         results.copies = copies;
+    }
+
+    /// Records a pass over the open blocks.
+    pub(super) fn set_open(&self, counts: BlockCounts, overdue: Vec<OpenBlock>) {
+        let mut results = self.0.lock();
+        results.open = counts;
+        results.overdue = overdue;
+    }
+
+    /// Returns a sample of the open blocks that need repair, and whose writers do not follow a recall.
+    pub(crate) fn overdue_open_blocks(&self) -> Vec<OpenBlock> {
+        self.0.lock().overdue.clone()
     }
 
     pub(super) fn set_counting(&self, is_counting: bool) {

@@ -44,6 +44,7 @@ pub(super) async fn run(service: &Arc<ServiceContext>) -> Result<v1::ExamineRepl
     let is_leader = service.state.raft.leadership().serving;
     let stuck = if is_leader { service.read(find_stuck).await? } else { Vec::new() };
     let stuck_locks = if is_leader { service.read(find_stuck_locks).await? } else { Vec::new() };
+    let open_files = if is_leader { service.read(super::open_files::overdue).await? } else { Vec::new() };
     let subscriptions = if is_leader { service.read(list_subscriptions).await? } else { Vec::new() };
     let incidents = service.read(super::incidents::list).await?;
     Ok(v1::ExamineReply {
@@ -52,6 +53,7 @@ pub(super) async fn run(service: &Arc<ServiceContext>) -> Result<v1::ExamineRepl
         datanodes,
         stuck,
         stuck_locks,
+        open_files,
         broken_links,
         incidents,
         subscriptions,

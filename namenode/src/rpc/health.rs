@@ -62,8 +62,12 @@ pub(super) async fn check_stop(
     service.require_leader()?;
     let refusal = service.datanodes.write_refusal(&placement(service, None, &request.datanodes));
     let stopping = request.datanodes.into_iter().map(NodeId::new).collect();
-    let unreadable_blocks = service.read(move |service| count_unreadable(service, &stopping)).await?;
-    Ok(v1::CheckStopReply { unreadable_blocks, refusal })
+    let check = move |service: &ServiceContext| {
+        let unreadable_blocks = count_unreadable(service, &stopping)?;
+        let open_files = super::open_files::on_datanodes(service, &stopping)?;
+        Ok(v1::CheckStopReply { unreadable_blocks, refusal, open_files })
+    };
+    service.read(check).await
 }
 
 /// Counts the blocks that become unreadable if these datanodes stop. Reads the state, because the background scan may

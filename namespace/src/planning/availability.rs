@@ -48,12 +48,15 @@ pub fn dependable<'a>(row: &'a BlockRow, facts: &'a ClusterFacts) -> impl Iterat
     row.replicas.iter().filter(|location| is_dependable(location, facts))
 }
 
+/// Returns whether one of these datanodes is running and has a good replica of a block.
+pub fn is_served_by(row: &BlockRow, facts: &ClusterFacts, nodes: &BTreeSet<NodeId>) -> bool {
+    row.replicas.iter().any(|location| nodes.contains(&location.node) && is_running(location, facts))
+}
+
 /// Returns whether one of the `stopping` datanodes serves a block that has no dependable replica on another one.
 pub fn becomes_unreadable(row: &BlockRow, facts: &ClusterFacts, stopping: &BTreeSet<NodeId>) -> bool {
     let stops = |location: &BlockLocation| stopping.contains(&location.node);
-    row.state != BlockState::Pending
-        && row.replicas.iter().any(|location| stops(location) && is_running(location, facts))
-        && dependable(row, facts).all(stops)
+    row.state != BlockState::Pending && is_served_by(row, facts, stopping) && dependable(row, facts).all(stops)
 }
 
 /// Returns whether maintenance has left a replicated block unable to survive one more failure.

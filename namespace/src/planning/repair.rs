@@ -131,6 +131,14 @@ pub fn plan(block: BlockId, row: &BlockRow, facts: &ClusterFacts, seed: u64) -> 
     plan_for(Purpose::Protection, (block, row), facts, seed)
 }
 
+/// Returns whether repair would copy an open block if it were committed.
+pub fn awaits_commit(block: BlockId, row: &BlockRow, facts: &ClusterFacts) -> bool {
+    // The row of a journal has no length, which would fit on a full volume.
+    let length = if row.length.get() == 0 { types::journal::MAX_LENGTH } else { row.length };
+    let committed = BlockRow { state: BlockState::Committed, length, ..row.clone() };
+    matches!(plan(block, &committed, facts, 0), Some((_, RepairStep::Copy { .. })))
+}
+
 /// Returns the same as [`plan`], with the space that a purpose may use.
 pub(super) fn plan_for(
     purpose: Purpose,

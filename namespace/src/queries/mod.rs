@@ -19,6 +19,7 @@ mod key_uses;
 mod keys;
 pub(crate) mod notifications;
 mod old_copies;
+mod open_blocks;
 pub(crate) mod replica_index;
 mod sessions;
 mod snapshots;
@@ -57,6 +58,7 @@ pub use keys::{
     open_version, user, users,
 };
 pub use old_copies::{OldCopyHolder, old_copy_holder, overlapping_snapshots};
+pub use open_blocks::{OpenBlock, OpenBlockCursor};
 pub use sessions::{
     SessionSummary, UnclosedFile, client_of, holder, known_result, lock_holder, open_files, owner_of, recovering,
     recovering_journals, session_summary, sessions, writer,

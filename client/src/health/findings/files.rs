@@ -1,10 +1,11 @@
-//! Files that no client can write or lock.
+//! Files that no client can write or lock, or that cannot be repaired while they are open.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{Assessment, Cause, HealthFinding, seconds};
 use crate::admin::examine::StuckFile;
+use proto::v1;
 use types::shell_word;
 
 impl Assessment {
@@ -41,6 +42,7 @@ impl Assessment {
     }
 
     pub(super) fn check_files(&self, findings: &mut Vec<HealthFinding>) {
+        findings.extend(self.open_files.iter().map(degraded_open_file));
         for file in self.observer().into_iter().flat_map(|observer| &observer.stuck) {
             let path = path_or_inode(&file.path, file.inode.get());
             let since = seconds(file.since);
@@ -75,6 +77,27 @@ impl Assessment {
 
 fn path_or_inode(path: &[u8], inode: u64) -> String {
     if path.is_empty() { format!("inode {inode}") } else { String::from_utf8_lossy(path).into_owned() }
+}
+
+/// Describes a file whose open block repair waits for. The description has the remedies, because `admin wait` and
+/// `admin ok-to-stop` show nothing else.
+pub(in crate::health) fn degraded_open_file(file: &v1::DegradedOpenFile) -> HealthFinding {
+    let path = path_or_inode(&file.path, file.inode);
+    let problem = format!("{path} is open, and its last synced bytes lack a replica");
+    if file.session == 0 {
+        return HealthFinding::degraded(Cause::StuckFile, format!("{problem} until its recovery ends"), "wait");
+    }
+    let command = match file.journal || file.path.is_empty() {
+        true => format!("ashlar admin session end {}", file.session),
+        false => format!("ashlar fs recover -f {}", shell_word(&path)),
+    };
+    let description = format!(
+        "{problem} until its writer ends the block: {} (session {}); if this lasts, close the file or run `{command}`",
+        file.client, file.session
+    );
+    let remedy =
+        "resume that client, or upgrade it if it is older than 0.5.0; the command fences it and keeps the synced bytes";
+    HealthFinding::degraded(Cause::StuckFile, description, remedy).with_command(command)
 }
 
 fn stuck_journal(file: &StuckFile, path: &str, dead_nodes: &[String]) -> HealthFinding {

@@ -95,7 +95,8 @@ impl Assessment {
                 Cause::FlappingDatanode,
                 Cause::DamagedReplicas,
             ];
-            findings.push(finding.caused_by(&LOSSES).caused_by(&NO_SPACE).caused_by(&others).caused_by(&blockers));
+            let finding = finding.caused_by(&LOSSES).caused_by(&NO_SPACE).caused_by(&others).caused_by(&blockers);
+            findings.push(if self.open_files.is_empty() { finding } else { finding.caused_by(&[Cause::StuckFile]) });
         }
     }
 }

@@ -15,6 +15,7 @@ pub(super) mod jobs;
 mod lifecycle;
 mod logins;
 mod node_keys;
+mod open_blocks;
 mod reconciliation;
 pub(super) mod recovery;
 pub(super) mod repair;
@@ -144,6 +145,7 @@ impl Lane {
                 ("jobs", Box::new(jobs::JobRunner::new(now))),
                 ("inventory", Box::new(inventory::InventoryComparison::new(now, settings.repair.digest_interval))),
                 ("repair", Box::new(repair::Repair::new(now))),
+                ("open_blocks", Box::new(open_blocks::OpenBlockMonitor::new(now))),
             ],
         }
     }
