@@ -107,6 +107,8 @@ pub(crate) enum ClientRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct TargetConstraints {
     pub(crate) exclude: Vec<u64>,
+    /// The datanodes to exclude unless that costs a replica or a rack.
+    pub(crate) avoid: Vec<u64>,
     pub(crate) only_node: Option<types::NodeId>,
     pub(crate) client_host: String,
     /// The rack rule, for commands that do not contain one.
@@ -182,6 +184,7 @@ pub(crate) fn request(
         Kind::Create(create) => {
             let targets = TargetConstraints {
                 exclude: short_list(create.exclude, "Create.exclude")?,
+                avoid: short_list(create.avoid, "Create.avoid")?,
                 only_node: None,
                 client_host: create.client_host,
                 spread: None,
@@ -198,6 +201,7 @@ pub(crate) fn request(
         Kind::AddBlock(add) => {
             let targets = TargetConstraints {
                 exclude: short_list(add.exclude, "AddBlock.exclude")?,
+                avoid: short_list(add.avoid, "AddBlock.avoid")?,
                 only_node: None,
                 client_host: add.client_host,
                 spread: None,

@@ -1,5 +1,6 @@
 //! A pool of connections to the transfer servers of datanodes.
 
+mod exclusions;
 mod stats;
 
 use std::collections::HashMap;
@@ -18,8 +19,10 @@ use transfer::message::Hello;
 use transfer::{Buffers, Control, Failed, Frame, FrameError, Hop};
 use types::{ClusterId, Code};
 
+pub(crate) use exclusions::{Exclusions, MAX_EXCLUDED};
 pub(crate) use stats::{DatanodeEstimate, ReadSizeClass};
 
+use exclusions::WriteFailures;
 use stats::DatanodeStatsTracker;
 
 use crate::blocks::local::LOCAL_PIECE_BYTES;
@@ -185,6 +188,7 @@ pub(crate) struct DatanodePool {
     created_at: Instant,
     idle: Mutex<HashMap<SocketAddr, Vec<(Instant, DataConnection)>>>,
     stats: Mutex<DatanodeStatsTracker>,
+    write_failures: Mutex<WriteFailures>,
 }
 
 /// A guard that counts a read toward the load of its datanode until it is dropped.
@@ -229,6 +233,7 @@ impl DatanodePool {
             created_at: Instant::now(),
             idle,
             stats,
+            write_failures: Mutex::default(),
         }
     }
 
@@ -283,6 +288,17 @@ impl DatanodePool {
         self.idle().remove(&address);
         let now = self.now();
         self.stats().record_failure(address, now);
+    }
+
+    /// Records that a datanode has failed in a write. New blocks avoid it, even if it serves a read meanwhile.
+    pub(crate) fn record_write_failure(&self, hop: &Hop, code: Code) {
+        self.suspect(hop.address);
+        self.write_failures.lock().record(hop.node, code, Instant::now());
+    }
+
+    /// Returns the exclusions for the next block of a write that began at `since`.
+    pub(crate) fn exclusions(&self, since: Instant) -> Exclusions {
+        self.write_failures.lock().exclusions(since, Instant::now())
     }
 
     pub(crate) fn is_suspect(&self, address: SocketAddr) -> bool {

@@ -1,5 +1,6 @@
 //! Writes a file sequentially. The handle buffers data, and a task sends it to the datanodes.
 
+mod allocation;
 mod append;
 mod fan_out;
 mod file;
@@ -41,7 +42,8 @@ pub(crate) use recovery::{recover, start_recovery};
 pub use whole_block::StoredBlock;
 pub(crate) use whole_block::{probe, repeat_on_key_change, store};
 
-use file::{CloseMode, FileNaming, FileTask, PLACEMENT_RETRY_INTERVAL, PLACEMENT_TIMEOUT, WriterCommand};
+use allocation::{PLACEMENT_TIMEOUT, allocate};
+use file::{CloseMode, FileNaming, FileTask, WriterCommand};
 use pipeline::PipelineSettings;
 
 /// The capacity of the task's command queue. Each command holds at most one piece.
@@ -545,21 +547,14 @@ async fn start(
         ownership: Some(wire::file_ownership(&client.0.config.user, options)),
         layout: Some(client.wire_layout(options)),
         with_block: options.atomic || options.size_hint.is_some_and(|hint| hint > 0),
-        exclude: Vec::new(),
-        client_host: client.0.config.host.clone(),
         meant_for,
+        ..Default::default()
     };
-    let deadline = Instant::now() + PLACEMENT_TIMEOUT;
-    let (created, session) = loop {
-        match client.0.metadata.call(Op::Create(create.clone()), Scope::Update).await {
-            Ok((v1::reply::Result::Created(created), session)) => break (created, session),
-            Ok((other, _)) => return Err(Metadata::unexpected(&other)),
-            Err(fault) if fault.code() == Code::NoDatanodes && Instant::now() < deadline => {
-                tokio::time::sleep(PLACEMENT_RETRY_INTERVAL).await;
-            }
-            Err(fault) => return Err(fault),
-        }
-    };
+    let (created, session) =
+        match allocate(client, Op::Create(create), Scope::Update, Instant::now(), PLACEMENT_TIMEOUT).await? {
+            (v1::reply::Result::Created(created), session) => (created, session),
+            (other, _) => return Err(Metadata::unexpected(&other)),
+        };
     let attributes = created.attributes.ok_or(Fault::Protocol {
         peer: "the namenode".to_owned(),
         problem: "a new file has no attributes".to_owned(),

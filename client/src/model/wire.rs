@@ -299,16 +299,6 @@ pub(crate) fn block_done(
     }
 }
 
-/// The maximum number of datanodes that one request can exclude.
-const MAX_EXCLUDED: usize = 64;
-
-/// Returns the datanodes to exclude from a new block. If there are too many, it keeps the last ones, which failed most
-/// recently.
-pub(crate) fn excluded(nodes: impl ExactSizeIterator<Item = NodeId>) -> Vec<u64> {
-    let surplus = nodes.len().saturating_sub(MAX_EXCLUDED);
-    nodes.skip(surplus).map(NodeId::get).collect()
-}
-
 /// The quota and the time to live that a directory has, or had when a snapshot was taken.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct DirectoryLimits {
@@ -320,17 +310,5 @@ impl DirectoryLimits {
     pub(crate) fn from_wire(wire: &v1::Attributes) -> Self {
         let quota = wire.quota.as_deref().copied().map(|v1::Quota { raw_bytes, inodes }| Quota { raw_bytes, inodes });
         Self { quota, ttl: wire.ttl.map(Duration::from_nanos) }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn request_excludes_the_latest_failures() {
-        let excluded_ids = |count: u32| excluded((0..count).map(|node| NodeId::new(node.into())));
-        assert_eq!(excluded_ids(2), [0, 1]);
-        assert_eq!(excluded_ids(70), Vec::from_iter(6..70));
     }
 }

@@ -1,5 +1,6 @@
 //! Places new blocks and computes the remaining capacity. Writers, `df` and the health checks all use this code.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use namespace::placement::{self, Candidate, Policy};
@@ -59,6 +60,34 @@ impl DatanodeRegistry {
     /// datanodes and stalled volumes are chosen only if there would be too few without them.
     pub(crate) fn targets(&self, request: &PlacementRequest<'_>) -> Result<Vec<BlockLocation>, NotEnoughDatanodes> {
         self.targets_for(Purpose::Protection, request)
+    }
+
+    /// Like [`Self::targets`], but without the datanodes in `avoid` if the others provide as many replicas and racks.
+    ///
+    /// A client cannot know that a failed datanode has returned, so its memory of the failure must not cost redundancy.
+    pub(crate) fn targets_avoiding(
+        &self,
+        request: &PlacementRequest<'_>,
+        avoid: &[u64],
+    ) -> Result<Vec<BlockLocation>, NotEnoughDatanodes> {
+        let targets = self.targets(request)?;
+        if targets.iter().all(|target| !avoid.contains(&target.node.get())) {
+            return Ok(targets);
+        }
+        let facts = self.health_facts();
+        let racks = |targets: &[BlockLocation]| {
+            let volumes = targets.iter().filter_map(|target| facts.members.get(&target.storage));
+            volumes.map(|volume| &volume.candidate.rack).collect::<BTreeSet<_>>().len()
+        };
+        let exclude = &[request.exclude, avoid].concat();
+        let others = self.place(
+            &PlacementRequest { exclude, replicas: request.replicas.min(MAX_PIPELINE), ..*request },
+            Liveness::Alive,
+        );
+        Ok(others
+            .ok()
+            .filter(|others| others.len() >= targets.len() && racks(others) >= racks(&targets))
+            .unwrap_or(targets))
     }
 
     /// Like [`Self::targets`], but counts only the space that is available for `purpose`.

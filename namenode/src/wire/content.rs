@@ -32,6 +32,7 @@ pub(super) fn allocate(allocate: v1::AllocateBlocks, settings: &NamenodeSettings
         command,
         Some(TargetConstraints {
             exclude,
+            avoid: short_list(allocate.avoid, "AllocateBlocks.avoid")?,
             only_node: allocate.only_node.map(NodeId::new),
             client_host: allocate.client_host,
             spread,

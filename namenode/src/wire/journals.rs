@@ -19,10 +19,18 @@ pub(crate) struct JournalTail {
 
 pub(super) fn open(wire: v1::OpenJournal) -> Result<ClientRequest, WireError> {
     let exclude = short_list(wire.exclude, "OpenJournal.exclude")?;
+    let avoid = short_list(wire.avoid, "OpenJournal.avoid")?;
     let command = OpenJournal { inode: inode(wire.inode, "OpenJournal.inode")?, targets: Vec::new() };
     Ok(ClientRequest::Command(
         command.into(),
-        Some(TargetConstraints { exclude, only_node: None, client_host: wire.client_host, spread: None, class: None }),
+        Some(TargetConstraints {
+            exclude,
+            avoid,
+            only_node: None,
+            client_host: wire.client_host,
+            spread: None,
+            class: None,
+        }),
     ))
 }
 

@@ -87,7 +87,8 @@ impl FanOut {
                 if let Some(store_time) = pipeline.take_store_time()
                     && let Some(failed) = stragglers.lock().record_report(started_at.elapsed(), index, store_time)
                 {
-                    return Err(PipelineError::Setup { node: pipeline.suspect(&failed), failed });
+                    pipeline.exclude(&failed);
+                    return Err(PipelineError::Setup(failed));
                 }
             }
             stragglers.lock().record_ack(started_at.elapsed(), index);

@@ -11,8 +11,9 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tracing::{info, warn};
 use transfer::Buffer;
-use types::{ByteSize, Code, InodeId, NodeId, Timestamp};
+use types::{ByteSize, Code, InodeId, Timestamp};
 
+use super::allocation::{PLACEMENT_RETRY_INTERVAL, PLACEMENT_TIMEOUT, allocate};
 use super::pipeline::{Pipeline, PipelineError, PipelineSettings};
 use super::recovery;
 use crate::blocks::cipher::{BlockEncryptor, WritableBlock};
@@ -24,15 +25,6 @@ use crate::model::error::Fault;
 use crate::model::named_key::key_name;
 use crate::model::wire;
 
-/// The time for which a datanode that failed in a pipeline is excluded. By then the namenode has either missed its
-/// heartbeats or seen it return.
-const EXCLUSION_TIME: Duration = Duration::from_secs(8);
-/// The exclusion time of a slow or unresponsive datanode. It is longer because such a node may still send heartbeats.
-const SLOW_EXCLUSION_TIME: Duration = Duration::from_secs(300);
-/// The time for which placement is retried, because a new leader may not have received heartbeats yet.
-pub(super) const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(3);
-/// The pause between two attempts at placement.
-pub(super) const PLACEMENT_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// The placement timeout of a file that already has data. It is longer because lost datanodes may be restarting.
 const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval at which the writer checks whether a block with too few replicas has been repaired.
@@ -161,8 +153,8 @@ pub(super) struct FileTask {
     is_encrypted: bool,
     /// The block that is complete on the datanodes but not committed at the namenode yet.
     previous: Option<v1::BlockDone>,
-    /// The datanodes that failed in a pipeline of this file, each with the end of its exclusion.
-    excluded: Vec<(NodeId, Instant)>,
+    /// New blocks exclude the datanodes that have failed since this time.
+    started_at: Instant,
     /// The number of bytes of the current block that are committed and visible to readers.
     committed_length: u64,
     /// Whether a block was finished below the minimum of replicas. The namenode confirms no flush or close until it is
@@ -207,7 +199,7 @@ impl FileTask {
             encryptor: None,
             is_encrypted,
             previous,
-            excluded: Vec::new(),
+            started_at: Instant::now(),
             committed_length: 0,
             awaits_repair: false,
             has_finished_block: false,
@@ -486,11 +478,7 @@ impl FileTask {
             return Err(end_fault.clone());
         }
         let finished_block = pipeline.finish().await.map_err(|error| self.end_fault.insert(fault(error)).clone())?;
-        let lost_nodes = pipeline.lost_nodes().to_vec();
         self.settings.slow_hop = pipeline.slow_hop();
-        for (node, code) in lost_nodes {
-            self.exclude(node, code);
-        }
         if finished_block.replicas.len() < self.settings.min_replicas {
             warn!(block = %finished_block.block, replicas = finished_block.replicas.len(), "a block was finished with too few replicas; it will be repaired");
             self.awaits_repair = true;
@@ -538,7 +526,7 @@ impl FileTask {
             match attempt.await {
                 Ok(pipeline) => return Ok((pipeline, encryptor)),
                 Err(PipelineError::Fault(fault)) => return Err(fault),
-                Err(PipelineError::Setup { node, failed: failure }) => {
+                Err(PipelineError::Setup(failure)) => {
                     info!(%block, reason = %failure, "cannot set up a pipeline; trying other datanodes");
                     self.abandon_block(block).await?;
                     failed_setups += 1;
@@ -553,9 +541,6 @@ impl FileTask {
                             failed: Box::new(failure),
                         });
                     }
-                    if let Some(node) = node {
-                        self.exclude(node, failure.code);
-                    }
                     if failed_setups >= SETUPS_BEFORE_BACKOFF {
                         tokio::time::sleep(PLACEMENT_RETRY_INTERVAL).await;
                     }
@@ -564,36 +549,22 @@ impl FileTask {
         }
     }
 
-    /// Allocates the next block. If too few datanodes are available, it retries without the exclusions.
+    /// Commits the finished block, if any, and allocates the next.
     async fn add_block(&mut self) -> Result<WritableBlock, Fault> {
-        let timeout = if self.has_finished_block { REPLACEMENT_TIMEOUT } else { PLACEMENT_TIMEOUT };
-        let deadline = Instant::now() + timeout;
-        loop {
-            self.excluded.retain(|(_, until)| Instant::now() < *until);
-            let add = v1::AddBlock {
-                inode: self.settings.inode.get(),
-                previous: self.previous.clone(),
-                exclude: wire::excluded(self.excluded.iter().map(|(node, _)| *node)),
-                client_host: self.client.0.config.host.clone(),
-            };
-            match self.call(Op::AddBlock(add)).await {
-                Ok(v1::reply::Result::Block(block)) => {
-                    self.previous = None;
-                    return WritableBlock::from_wire(block, self.is_encrypted);
-                }
-                Ok(other) => return Err(Metadata::unexpected(&other)),
-                Err(fault) if fault.code() == Code::NoDatanodes && Instant::now() < deadline => {
-                    self.excluded.clear();
-                    tokio::time::sleep(PLACEMENT_RETRY_INTERVAL).await;
-                }
-                Err(fault) => return Err(fault),
-            }
-        }
+        self.add_block_within(if self.has_finished_block { REPLACEMENT_TIMEOUT } else { PLACEMENT_TIMEOUT }).await
     }
 
-    fn exclude(&mut self, node: NodeId, code: Code) {
-        let duration = if code == Code::TimedOut { SLOW_EXCLUSION_TIME } else { EXCLUSION_TIME };
-        self.excluded.push((node, Instant::now() + duration));
+    async fn add_block_within(&mut self, timeout: Duration) -> Result<WritableBlock, Fault> {
+        let add =
+            v1::AddBlock { inode: self.settings.inode.get(), previous: self.previous.clone(), ..Default::default() };
+        let scope = Scope::Lease(self.settings.session);
+        match allocate(&self.client, Op::AddBlock(add), scope, self.started_at, timeout).await?.0 {
+            v1::reply::Result::Block(block) => {
+                self.previous = None;
+                WritableBlock::from_wire(block, self.is_encrypted)
+            }
+            other => Err(Metadata::unexpected(&other)),
+        }
     }
 
     async fn abandon_block(&mut self, block: types::BlockId) -> Result<(), Fault> {
@@ -673,6 +644,6 @@ pub(super) fn setup_timeout(client: &Client) -> Duration {
 fn fault(error: PipelineError) -> Fault {
     match error {
         PipelineError::Fault(fault) => fault,
-        PipelineError::Setup { failed, .. } => Fault::refused(failed.code, failed),
+        PipelineError::Setup(failed) => Fault::refused(failed.code, failed),
     }
 }

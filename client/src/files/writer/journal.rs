@@ -12,13 +12,15 @@ use proto::v1;
 use proto::v1::op::Kind as Op;
 use proto::v1::reply::Result as Reply;
 use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, info};
-use transfer::{DurabilityLevel, Failed};
+use transfer::DurabilityLevel;
 use types::journal::{MAX_LENGTH, PREAMBLE, RecordHeader, is_valid_range};
-use types::{BlockId, Code, InodeId, NodeId, SessionId, Timestamp};
+use types::{BlockId, Code, InodeId, SessionId, Timestamp};
 
 use super::StoredBlock;
+use super::allocation::allocate;
 use super::fan_out::FanOut;
 use super::pipeline::{PipelineError, PipelineSettings};
 use crate::blocks::cipher::{BlockEncryptor, StoredBytes, WritableBlock};
@@ -35,6 +37,9 @@ use crate::model::wire;
 
 /// The maximum number of pipeline setups for a new journal.
 const MAX_SETUPS: usize = 3;
+/// A new journal excludes the datanodes that have failed within this time, because it continues the writes of the previous one.
+/// A slow datanode passes the setup, and would end one journal after the other.
+const FAILURE_MEMORY: Duration = Duration::from_secs(30);
 /// The longest wait for the replicas of a closing journal. They are deleted in any case.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -96,27 +101,26 @@ impl Client {
 }
 
 async fn open(client: &Client, inode: InodeId) -> Result<FileJournal, Fault> {
-    let mut exclude: Vec<NodeId> = Vec::new();
+    let now = Instant::now();
+    let since = now.checked_sub(FAILURE_MEMORY).unwrap_or(now);
+    let mut setups = 1;
     loop {
-        match open_on(client, inode, &exclude).await {
+        match open_on(client, inode, since).await {
             Ok(journal) => return Ok(journal),
-            Err(PipelineError::Setup { node: Some(node), .. }) if exclude.len() + 1 < MAX_SETUPS => exclude.push(node),
-            Err(PipelineError::Setup { failed, .. }) => {
-                return Err(Fault::refused(Code::Io, failed));
-            }
+            Err(PipelineError::Setup(_)) if setups < MAX_SETUPS => setups += 1,
+            Err(PipelineError::Setup(failed)) => return Err(Fault::refused(Code::Io, failed)),
             Err(PipelineError::Fault(fault)) => return Err(fault),
         }
     }
 }
 
 #[boxed]
-async fn open_on(client: &Client, inode: InodeId, exclude: &[NodeId]) -> Result<FileJournal, PipelineError> {
+async fn open_on(client: &Client, inode: InodeId, since: Instant) -> Result<FileJournal, PipelineError> {
     let metadata = &client.0.metadata;
     let registration = metadata.watching().journals.register(inode);
-    let exclude = exclude.iter().map(|node| node.get()).collect();
-    let open = v1::OpenJournal { inode: inode.get(), exclude, client_host: client.0.config.host.clone() };
+    let open = Op::OpenJournal(v1::OpenJournal { inode: inode.get(), ..Default::default() });
     let (file, WritableBlock { new, mut encryptor }, session) =
-        match metadata.call(Op::OpenJournal(open), Scope::Update).await? {
+        match allocate(client, open, Scope::Update, since, Duration::ZERO).await? {
             (Reply::Created(v1::Created { attributes: Some(file), block: Some(new) }), session) => {
                 let new = WritableBlock::from_wire(new, !file.encryption_key.is_empty())?;
                 (wire::attributes(file)?, new, session)
@@ -137,12 +141,6 @@ async fn open_on(client: &Client, inode: InodeId, exclude: &[NodeId]) -> Result<
         slow_hop: None,
     };
     let started = async {
-        // Avoid suspect datanodes, because a slow one would make every new journal fail.
-        let suspect = new.targets.iter().find(|hop| client.0.datanodes.is_suspect(hop.address));
-        if let Some(hop) = suspect.filter(|_| new.targets.len() > settings.min_replicas) {
-            let failed = Failed::new(hop.storage, Code::Io, "it has failed recently");
-            return Err(PipelineError::Setup { node: Some(hop.node), failed });
-        }
         let mut replicas = FanOut::start(client, &settings, &new)?;
         replicas.write(&encryptor.encrypt_ranges(BytesMut::from(&PREAMBLE[..]), []))?;
         replicas.sync().await?;

@@ -19,7 +19,7 @@ use tracing::{info, warn};
 use transfer::frame::MAX_DATA;
 use transfer::machine::{WriterInput as Input, WriterOutput as Output};
 use transfer::{Control, DurabilityLevel, Failed, Frame, Hop, PROBE_AFTER, SlowHop, WriteMachine, WriterOptions};
-use types::{BlockId, ByteSize, Code, ErrorKind as Kind, GenStamp, InodeId, NodeId, SessionId, StorageId};
+use types::{BlockId, ByteSize, Code, ErrorKind as Kind, GenStamp, InodeId, SessionId, StorageId};
 
 use crate::blocks::cipher::StoredBytes;
 use crate::blocks::datanode::{DataConnection, LinkError};
@@ -55,11 +55,8 @@ pub(super) struct PipelineSettings {
 /// The reason why writing a block cannot continue.
 #[derive(Debug)]
 pub(super) enum PipelineError {
-    /// The setup failed, or the block has a single generation. A new block without this node may succeed.
-    Setup {
-        node: Option<NodeId>,
-        failed: Failed,
-    },
+    /// The setup failed, or the block has a single generation. A new block on other datanodes may succeed.
+    Setup(Failed),
     Fault(Fault),
 }
 
@@ -102,8 +99,7 @@ pub(super) struct Pipeline {
     first_hop_watch: Option<PeerWatch>,
     pending_generation: Option<BoxFuture<'static, Result<NextGeneration, Fault>>>,
     survivors: Vec<Hop>,
-    /// The datanodes that the pipeline has lost, each with its error code.
-    lost_nodes: Vec<(NodeId, Code)>,
+    has_lost_hop: bool,
     /// Whether a setup has ever succeeded. From then on the state machine holds bytes that only this block can take.
     ready: bool,
     /// The time of the first failure of the last hop since it acknowledged a packet.
@@ -169,7 +165,7 @@ impl Pipeline {
             first_hop_watch: None,
             pending_generation: None,
             survivors: Vec::new(),
-            lost_nodes: Vec::new(),
+            has_lost_hop: false,
             ready: false,
             last_hop_failed_at: None,
             store_time: None,
@@ -204,17 +200,12 @@ impl Pipeline {
 
     /// Returns whether the block has data and has lost a hop.
     pub(super) fn is_degraded(&self) -> bool {
-        !self.lost_nodes.is_empty() && self.ready && self.length() > ByteSize::ZERO
+        self.has_lost_hop && self.ready && self.length() > ByteSize::ZERO
     }
 
     /// Returns whether fewer hops remain than the file's minimum of replicas.
     pub(super) fn is_below_min_replicas(&self) -> bool {
         self.machine.replicas().len() < self.settings.min_replicas
-    }
-
-    /// Returns the datanodes that the pipeline has lost, each with its error code.
-    pub(super) fn lost_nodes(&self) -> &[(NodeId, Code)] {
-        &self.lost_nodes
     }
 
     /// Returns the slow hop to track in the next block. An earlier slow hop that is not in this pipeline is carried
@@ -459,9 +450,9 @@ impl Pipeline {
 
     /// Handles a pipeline failure by requesting a new generation for the surviving hops.
     fn handle_loss(&mut self, failure: Failed, survivors: &[StorageId]) -> Result<(), PipelineError> {
-        let node = self.suspect(&failure);
         if !self.ready || self.settings.single_generation {
-            return Err(PipelineError::Setup { node, failed: failure });
+            self.exclude(&failure);
+            return Err(PipelineError::Setup(failure));
         }
         let mut pause = None;
         if survivors.contains(&failure.storage) && failure.code != Code::Corrupt {
@@ -476,7 +467,8 @@ impl Pipeline {
         } else if survivors.contains(&failure.storage) {
             info!(block = %self.block, reason = %failure, "resending data that was corrupted in transit");
         } else {
-            self.lost_nodes.extend(node.map(|node| (node, failure.code)));
+            self.exclude(&failure);
+            self.has_lost_hop = true;
             warn!(block = %self.block, storage = %failure.storage, reason = %failure, "a pipeline lost a datanode");
         }
         // One survivor is enough to finish the block, because it has all acknowledged bytes.
@@ -506,14 +498,14 @@ impl Pipeline {
         let is_fenced = failure.code.kind() == Kind::Fenced;
         if is_fenced && self.reconnected && !self.ready {
             // The first setup may have arrived after all. A real fence also refuses the next block.
-            return PipelineError::Setup { node: None, failed: failure };
+            return PipelineError::Setup(failure);
         }
-        let node = self.suspect(&failure);
         if is_fenced {
             return Fault::refused(failure.code, failure).into();
         }
+        self.exclude(&failure);
         if !self.ready || self.settings.single_generation {
-            return PipelineError::Setup { node, failed: failure };
+            return PipelineError::Setup(failure);
         }
         self.pipeline_lost_fault(0, &failure).into()
     }
@@ -524,12 +516,11 @@ impl Pipeline {
         Fault::PipelineLost { block, left: remaining, wanted: min_replicas, failed: Box::new(failure.clone()) }
     }
 
-    /// Marks the failed hop as suspect, so that reads prefer others. Returns its node, if it is in the pipeline.
-    pub(super) fn suspect(&self, failure: &Failed) -> Option<NodeId> {
-        let hop = self.hops.iter().find(|hop| hop.storage == failure.storage)?;
+    /// Records the failure of a hop, so that new blocks and reads prefer other datanodes.
+    pub(super) fn exclude(&self, failure: &Failed) {
+        let Some(hop) = self.hops.iter().find(|hop| hop.storage == failure.storage) else { return };
         info!(block = %self.block, node = %hop.node, reason = %failure, "a datanode failed in a pipeline");
-        self.client.0.datanodes.suspect(hop.address);
-        Some(hop.node)
+        self.client.0.datanodes.record_write_failure(hop, failure.code);
     }
 }
 

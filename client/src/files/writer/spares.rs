@@ -16,17 +16,18 @@ use tokio::time::Instant;
 use tracing::debug;
 use types::{Code, NodeId, SessionId};
 
-use super::file::{PLACEMENT_RETRY_INTERVAL, PLACEMENT_TIMEOUT};
+use super::allocation::{PLACEMENT_TIMEOUT, allocate};
 use crate::blocks::cipher::{BlockEncryptor, WritableBlock};
+use crate::blocks::datanode::MAX_EXCLUDED;
 use crate::blocks::preallocated::{SpareBlock, SpareBlockPool, SparePoolState};
 use crate::boxed;
 use crate::client::Client;
-use crate::metadata::{Metadata, Scope};
+use crate::metadata::{Metadata, Scope, SessionReply};
 use crate::model::error::Fault;
 use crate::model::named_key::KeyName;
 use crate::model::placement;
 use crate::model::placement::Copies;
-use crate::model::wire::{self, NewBlock};
+use crate::model::wire::NewBlock;
 
 /// The age at which an unused block is released, because its placement may be outdated.
 const MAX_AGE: Duration = Duration::from_secs(20);
@@ -91,7 +92,7 @@ impl SpareBlockPool {
         self.state.lock()
     }
 
-    /// Returns a block with the given copies and key that avoids the nodes in `exclude`. It allocates a batch if the
+    /// Returns a block with the given copies and key for a write that began at `started_at`. It allocates a batch if the
     /// pool has none.
     #[boxed(Sync)]
     pub(crate) async fn take(
@@ -99,9 +100,9 @@ impl SpareBlockPool {
         client: &Client,
         copies: Copies,
         key: Option<KeyName>,
-        exclude: &[NodeId],
+        started_at: Instant,
     ) -> Result<AllocatedBlock, Fault> {
-        if let Some(block) = self.take_pooled(client, copies, key.as_ref(), exclude) {
+        if let Some(block) = self.take_pooled(client, copies, key.as_ref(), started_at) {
             return Ok(block);
         }
         let count = {
@@ -113,12 +114,11 @@ impl SpareBlockPool {
         };
         let (sender, receiver) = oneshot::channel();
         let client = client.clone();
-        let exclude = exclude.to_vec();
         // A separate task adds the blocks to the pool even if the caller is cancelled.
         client.0.tasks.spawn({
             let client = client.clone();
             async move {
-                let reply = allocate(&client, count, copies, key.as_ref(), &exclude).await;
+                let reply = allocate_batch(&client, count, copies, key.as_ref(), started_at).await;
                 client.0.spares.add_batch(&client, reply, count, sender);
             }
         });
@@ -174,7 +174,7 @@ impl SpareBlockPool {
         client: &Client,
         copies: Copies,
         key: Option<&KeyName>,
-        exclude: &[NodeId],
+        started_at: Instant,
     ) -> Option<AllocatedBlock> {
         let mut stale_blocks = Vec::new();
         let mut state = self.state();
@@ -183,11 +183,13 @@ impl SpareBlockPool {
         while matching_block.is_none() && index < state.ready.len() {
             let SpareBlock { block, key: spare_key, copies: spare_copies, storage_class, since, session } =
                 &state.ready[index];
+            // The leader did not know of the failures since the allocation.
+            let exclude = client.0.datanodes.exclusions(started_at.min(*since)).exclude;
             let has_unusable_target = block
                 .new
                 .targets
                 .iter()
-                .any(|hop| exclude.contains(&hop.node) || client.0.datanodes.is_suspect(hop.address));
+                .any(|hop| exclude.contains(&hop.node.get()) || client.0.datanodes.is_suspect(hop.address));
             if since.elapsed() >= MAX_AGE || has_unusable_target {
                 stale_blocks.extend(state.ready.remove(index));
                 state.batch = 0;
@@ -225,54 +227,52 @@ pub(super) async fn allocate_one(
     node: NodeId,
     others: &[NodeId],
 ) -> Result<Option<AllocatedBlock>, Fault> {
-    let exclude = wire::excluded(others.iter().copied());
-    let spares = request_blocks(client, 1, Copies { replication: 1, spread: None }, None, &exclude, Some(node)).await?;
-    Ok(spares.into_iter().next().map(|spare| spare.take(client)))
+    let copies = Copies { replication: 1, spread: None };
+    let request = v1::AllocateBlocks {
+        exclude: others.iter().take(MAX_EXCLUDED).map(|other| other.get()).collect(),
+        only_node: Some(node.get()),
+        ..batch_request(client, 1, copies, None)
+    };
+    let reply = client.0.metadata.call(Op::AllocateBlocks(request), Scope::Update).await?;
+    Ok(decode_batch(client, reply, copies, None)?.into_iter().next().map(|spare| spare.take(client)))
 }
 
-/// Allocates up to `count` blocks. It retries because a new leader may not have received heartbeats yet.
-async fn allocate(
+/// Allocates up to `count` blocks.
+async fn allocate_batch(
     client: &Client,
     mut count: usize,
     copies: Copies,
     key: Option<&KeyName>,
-    exclude: &[NodeId],
+    started_at: Instant,
 ) -> Result<Vec<SpareBlock>, Fault> {
-    let deadline = Instant::now() + PLACEMENT_TIMEOUT;
-    let mut exclude = wire::excluded(exclude.iter().copied());
     loop {
-        match request_blocks(client, count, copies, key, &exclude, None).await {
-            Err(fault) if fault.code() == Code::NoDatanodes && Instant::now() < deadline => {
-                // Too few other datanodes are available, so retry without the exclusions.
-                exclude.clear();
-                tokio::time::sleep(PLACEMENT_RETRY_INTERVAL).await;
-            }
+        let request = Op::AllocateBlocks(batch_request(client, count, copies, key));
+        match allocate(client, request, Scope::Update, started_at, PLACEMENT_TIMEOUT).await {
             // The session has no room for a batch, but may have room for the block that is needed.
             Err(fault) if fault.code() == Code::TooLarge && count > 1 => count = 1,
-            reply => return reply,
+            reply => return decode_batch(client, reply?, copies, key),
         }
     }
 }
 
-async fn request_blocks(
-    client: &Client,
-    count: usize,
-    copies: Copies,
-    key: Option<&KeyName>,
-    exclude: &[u64],
-    only_node: Option<NodeId>,
-) -> Result<Vec<SpareBlock>, Fault> {
-    let allocate = v1::AllocateBlocks {
+fn batch_request(client: &Client, count: usize, copies: Copies, key: Option<&KeyName>) -> v1::AllocateBlocks {
+    v1::AllocateBlocks {
         count: u32::try_from(count).expect("the batch size fits in u32"),
         replication: copies.replication.into(),
         spread: placement::to_wire(copies.spread).into(),
         storage_class: client.wire_class(),
         encryption_key: key.map(ToString::to_string).unwrap_or_default(),
-        exclude: exclude.to_vec(),
-        only_node: only_node.map(NodeId::get),
-        client_host: client.0.config.host.clone(),
-    };
-    match client.0.metadata.call(Op::AllocateBlocks(allocate), Scope::Update).await? {
+        ..Default::default()
+    }
+}
+
+fn decode_batch(
+    client: &Client,
+    reply: SessionReply,
+    copies: Copies,
+    key: Option<&KeyName>,
+) -> Result<Vec<SpareBlock>, Fault> {
+    match reply {
         (v1::reply::Result::Blocks(v1::NewBlocks { blocks }), session) => {
             let since = Instant::now();
             let spare = |block| SpareBlock {

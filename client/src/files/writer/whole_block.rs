@@ -9,8 +9,9 @@ use transfer::frame::MAX_DATA;
 use transfer::message::MAX_BLOCK;
 use types::{ByteSize, Code, NodeId, Reason, Rejection};
 
+use super::allocation::PLACEMENT_RETRY_INTERVAL;
 use super::fan_out::FanOut;
-use super::file::{PLACEMENT_RETRY_INTERVAL, SETUPS_BEFORE_BACKOFF, setup_timeout};
+use super::file::{SETUPS_BEFORE_BACKOFF, setup_timeout};
 use super::pipeline::{FinishedBlock, Pipeline, PipelineError, PipelineSettings};
 use super::spares::{AllocatedBlock, allocate_one};
 use crate::boxed;
@@ -67,11 +68,11 @@ pub(crate) async fn store(
         return Err(Fault::Broken(format!("invalid block length {length}: a block holds from 1 byte to {MAX_BLOCK}")));
     }
     let min_replicas = usize::from(client.defaults().min_replicas.min(copies.replication).max(1));
-    let mut excluded_nodes: Vec<NodeId> = Vec::new();
+    let started_at = Instant::now();
     let mut failures = 0;
     let mut first_failure = None;
     loop {
-        let mut allocation = take_block(client, copies, &excluded_nodes).await?;
+        let mut allocation = take_block(client, copies, started_at).await?;
         let settings = PipelineSettings {
             inode: allocation.new.block.inode(),
             session: allocation.session,
@@ -87,7 +88,7 @@ pub(crate) async fn store(
         match write(client, settings, &mut allocation, &data).await {
             Ok(finished) => return Ok(StoredBlock { allocation, finished }),
             Err(PipelineError::Fault(fault)) => return Err(fault),
-            Err(PipelineError::Setup { node, failed: failure }) => {
+            Err(PipelineError::Setup(failure)) => {
                 info!(%block, reason = %failure, "a pipeline failed; writing another block");
                 failures += 1;
                 let first_failure = *first_failure.get_or_insert_with(Instant::now);
@@ -100,7 +101,6 @@ pub(crate) async fn store(
                         failed: Box::new(failure),
                     });
                 }
-                excluded_nodes.extend(node);
                 if failures >= SETUPS_BEFORE_BACKOFF {
                     tokio::time::sleep(PLACEMENT_RETRY_INTERVAL).await;
                 }
@@ -110,8 +110,8 @@ pub(crate) async fn store(
 }
 
 /// Takes a block under the encryption key that `client` selects.
-async fn take_block(client: &Client, copies: Copies, exclude: &[NodeId]) -> Result<AllocatedBlock, Fault> {
-    let take = |key| client.0.spares.take(client, copies, key, exclude);
+async fn take_block(client: &Client, copies: Copies, started_at: Instant) -> Result<AllocatedBlock, Fault> {
+    let take = |key| client.0.spares.take(client, copies, key, started_at);
     let Some(file) = client.0.blocks_of else { return take(client.0.encryption_key.clone()).await };
     let key = client.file_key(file).await?;
     match take(key.clone()).await {
@@ -168,7 +168,7 @@ pub(crate) async fn probe(client: &Client, node: NodeId, others: &[NodeId]) -> R
             Err(Rejection::new(failed.code, fault))
         }
         Err(PipelineError::Fault(fault)) => Err(Rejection::new(fault.code(), fault)),
-        Err(PipelineError::Setup { failed, .. }) => Err(Rejection::new(failed.code, failed)),
+        Err(PipelineError::Setup(failed)) => Err(Rejection::new(failed.code, failed)),
     }
 }
 

@@ -502,7 +502,7 @@ impl ClientStream {
         };
         let medium = self.service.datanodes.classes().goal_at(class, Duration::ZERO).stage.medium;
         for targets in pipelines {
-            *targets = self.service.datanodes.targets(&PlacementRequest {
+            let request = PlacementRequest {
                 replicas,
                 min_replicas: self.service.member.config.settings.min_replicas_of(replicas),
                 block_size,
@@ -512,7 +512,8 @@ impl ClientStream {
                 spread,
                 medium,
                 seed: self.service.datanodes.next_seed(),
-            })?;
+            };
+            *targets = self.service.datanodes.targets_avoiding(&request, &constraints.avoid)?;
         }
         Ok(())
     }
