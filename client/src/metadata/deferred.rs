@@ -129,7 +129,7 @@ impl Deferral {
 
     /// Answers an operation, locally if possible.
     pub(super) async fn call(&self, metadata: &Metadata, op: Op, scope: Scope) -> Result<SessionReply, Fault> {
-        if metadata.watching().journals.forbids_deferral(&op) {
+        if metadata.watching().open_blocks.forbids_deferral(&op) {
             return Box::pin(self.call_direct(metadata, op, scope)).await;
         }
         let principal = self.principal_of(metadata);

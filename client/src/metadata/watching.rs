@@ -18,8 +18,8 @@ use proto::v1::change::What;
 use tokio::sync::Notify;
 use types::InodeId;
 
-use super::journals::JournalRegistry;
 use super::locked_files::LockedFiles;
+use super::open_blocks::OpenBlockRegistry;
 
 /// The maximum number of inodes, names and children with pending changes for one watcher.
 const MAX_PENDING: usize = 4096;
@@ -68,7 +68,7 @@ pub(crate) struct ClientWatches {
     state: Mutex<WatchTable>,
     /// The delegations that the leader has recalled.
     pub(crate) recalled: LeaderRequests,
-    pub(crate) journals: JournalRegistry,
+    pub(crate) open_blocks: OpenBlockRegistry,
     pub(crate) locked_files: LockedFiles,
     /// The watches that keep a directory from being delegated to another client.
     pub(crate) wanted: LeaderRequests,
@@ -278,9 +278,9 @@ impl ClientWatches {
     /// Handles a message of the leader about changes and recalls.
     pub(crate) fn handle_changes(&self, mut changes: v1::Changes) {
         changes.recalled.retain(|inode| {
-            let has_journal = self.journals.recall(InodeId::new(*inode));
+            let has_open_block = self.open_blocks.recall(InodeId::new(*inode));
             let has_locks = self.locked_files.recall(InodeId::new(*inode));
-            !has_journal && !has_locks
+            !has_open_block && !has_locks
         });
         self.recalled.add(changes.recalled);
         self.wanted.add(changes.wanted);

@@ -11,13 +11,14 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tracing::{info, warn};
 use transfer::Buffer;
-use types::{ByteSize, Code, InodeId, Timestamp};
+use types::{ByteSize, Code, InodeId, Reason, Timestamp};
 
 use super::allocation::{PLACEMENT_RETRY_INTERVAL, PLACEMENT_TIMEOUT, allocate};
 use super::pipeline::{Pipeline, PipelineError, PipelineSettings};
 use super::recovery;
 use crate::blocks::cipher::{BlockEncryptor, WritableBlock};
 use crate::client::Client;
+use crate::metadata::open_blocks::OpenBlockRegistration;
 use crate::metadata::{Metadata, Scope};
 use crate::model::attributes::Attributes;
 use crate::model::error;
@@ -40,6 +41,8 @@ const SESSION_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The longest time for which a relayed stream leaves a flushed length uncommitted.
 const COMMIT_DELAY: Duration = Duration::from_secs(1);
+/// The pause before an idle writer tries again to commit a block that it has ended for repair.
+const COMMIT_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of flushes in progress at which the task accepts no further command.
 const MAX_PENDING_FLUSHES: usize = 64;
 
@@ -157,6 +160,8 @@ pub(super) struct FileTask {
     started_at: Instant,
     /// The number of bytes of the current block that are committed and visible to readers.
     committed_length: u64,
+    /// Receives the recalls of the current block, once it has committed bytes.
+    registration: Option<OpenBlockRegistration>,
     /// Whether a block was finished below the minimum of replicas. The namenode confirms no flush or close until it is
     /// repaired.
     awaits_repair: bool,
@@ -201,6 +206,7 @@ impl FileTask {
             previous,
             started_at: Instant::now(),
             committed_length: 0,
+            registration: None,
             awaits_repair: false,
             has_finished_block: false,
             end_fault: None,
@@ -288,7 +294,10 @@ impl FileTask {
     ) -> Result<Option<WriterCommand>, Fault> {
         loop {
             self.settle_flushes().await?;
-            let Some(pipeline) = &mut self.pipeline else { return Ok(commands.recv().await) };
+            if self.committed_length > 0 && self.pipeline.as_ref().is_some_and(Pipeline::is_degraded) {
+                self.end_for_repair().await?;
+            }
+            let Some(pipeline) = &mut self.pipeline else { return self.next_command_between_blocks(commands).await };
             let has_capacity = pipeline.has_capacity() && self.pending_flushes.len() < MAX_PENDING_FLUSHES;
             let commit_deadline = self.deferral.as_ref().and_then(|deferral| deferral.commit_deadline);
             tokio::select! {
@@ -297,8 +306,43 @@ impl FileTask {
                 () = async { tokio::time::sleep_until(commit_deadline.expect("checked by the guard")).await }, if commit_deadline.is_some() => {
                     self.flush(true).await?;
                 }
+                () = async { self.registration.as_ref().expect("checked by the guard").recalled().await }, if self.registration.is_some() => {
+                    self.end_for_repair().await?;
+                }
             }
         }
+    }
+
+    /// Finishes a block with acknowledged bytes before it is full, because repair copies only committed blocks.
+    async fn end_for_repair(&mut self) -> Result<(), Fault> {
+        if !self.pending_flushes.is_empty() {
+            // Tickets end with their pipeline. This flush may itself end the block.
+            self.flush(false).await?;
+        }
+        let Some(pipeline) = self.pipeline.as_mut().filter(|_| self.committed_length > 0) else { return Ok(()) };
+        // No later sync reaches this block, and the durability level `memory` finishes without one.
+        pipeline.flush(true).await.map_err(fault)?;
+        self.finish_block().await
+    }
+
+    /// Commits the finished block, if any, and returns the next command. An idle writer outlasts a refusal of the commit.
+    async fn next_command_between_blocks(
+        &mut self,
+        commands: &mut mpsc::Receiver<WriterCommand>,
+    ) -> Result<Option<WriterCommand>, Fault> {
+        while self.previous.is_some() && commands.is_empty() {
+            match self.add_block_within(Duration::ZERO).await {
+                // The next byte may be hours away, and its block should include the datanodes that have returned by then.
+                Ok(unused) => self.abandon_block(unused.new.block).await?,
+                Err(fault) if may_end_later(&fault) => {
+                    if let Ok(command) = tokio::time::timeout(COMMIT_RETRY_INTERVAL, commands.recv()).await {
+                        return Ok(command);
+                    }
+                }
+                Err(fault) => return Err(fault),
+            }
+        }
+        Ok(commands.recv().await)
     }
 
     async fn write(&mut self, mut bytes: Bytes) -> Result<(), Fault> {
@@ -347,11 +391,13 @@ impl FileTask {
         pipeline.start_flush(sync).map(Some).map_err(fault)
     }
 
-    /// Confirms the flushes that the pipeline has completed. With too few replicas, it waits for their repair first.
+    /// Confirms the flushes that the pipeline has completed. After the loss of a hop it commits them first, which
+    /// waits for repair if too few replicas are left.
     async fn settle_flushes(&mut self) -> Result<(), Fault> {
         let Some(pipeline) = &self.pipeline else { return Ok(()) };
         let completed = self.pending_flushes.partition_point(|(ticket, _)| pipeline.has_flushed(*ticket));
-        if completed > 0 && pipeline.is_below_min_replicas() {
+        // A recovery from the replica of a lost hop knows only the committed length.
+        if completed > 0 && (pipeline.is_below_min_replicas() || pipeline.is_degraded()) {
             return self.flush(false).await;
         }
         self.confirm_flushes(completed);
@@ -372,6 +418,10 @@ impl FileTask {
     }
 
     async fn commit_length(&mut self, mut sync: bool) -> Result<(), Fault> {
+        if self.previous.is_some() || self.awaits_repair {
+            // A block that was ended for repair may hold bytes of this flush.
+            self.open_block().await?;
+        }
         let Some(pipeline) = &mut self.pipeline else { return Ok(()) };
         if let Some(deferral) = &mut self.deferral {
             // Recovery waits for a replica with the committed length, so that length has to survive a power cut.
@@ -393,6 +443,9 @@ impl FileTask {
         self.call_after_repair(Op::Extend(v1::Extend { inode: self.settings.inode.get(), written: Some(written) }))
             .await?;
         self.committed_length = length.get();
+        if self.committed_length > 0 && self.registration.is_none() {
+            self.registration = Some(self.client.0.metadata.watching().open_blocks.register(self.settings.inode));
+        }
         Ok(())
     }
 
@@ -492,6 +545,7 @@ impl FileTask {
         self.pipeline = None;
         self.has_finished_block = true;
         self.committed_length = 0;
+        self.registration = None;
         if let Some(deferral) = &mut self.deferral {
             *deferral = CommitDeferral { inline_length: 0, commit_deadline: None };
         }
@@ -638,6 +692,12 @@ impl FileTask {
 /// Returns the time for which a writer without stored data retries pipeline setup.
 pub(super) fn setup_timeout(client: &Client) -> Duration {
     SETUP_TIMEOUT.min(client.0.config.op_timeout)
+}
+
+/// Returns whether a refusal to add a block can end without any action of the writer.
+fn may_end_later(fault: &Fault) -> bool {
+    matches!(fault.code(), Code::NoDatanodes | Code::QuotaExceeded)
+        || matches!(fault.reason(), Some(Reason::SafeMode | Reason::KeyDisabled | Reason::KeyUnavailable))
 }
 
 /// Converts a pipeline error at a point where a failed setup is no longer retried.

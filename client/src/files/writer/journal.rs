@@ -27,7 +27,7 @@ use crate::blocks::cipher::{BlockEncryptor, StoredBytes, WritableBlock};
 use crate::boxed;
 use crate::client::Client;
 use crate::files::content::{Edit, write_extents};
-use crate::metadata::journals::JournalRegistration;
+use crate::metadata::open_blocks::OpenBlockRegistration;
 use crate::metadata::{Metadata, Scope};
 use crate::model::attributes::Attributes;
 use crate::model::error::{Error, Fault};
@@ -57,7 +57,7 @@ pub struct FileJournal {
     sender: Mutex<RecordSender>,
     /// The length that every replica has synced. The channel closes when the journal ends.
     durable: watch::Receiver<u64>,
-    registration: JournalRegistration,
+    registration: OpenBlockRegistration,
     _task: AbortOnDropHandle<()>,
 }
 
@@ -117,7 +117,7 @@ async fn open(client: &Client, inode: InodeId) -> Result<FileJournal, Fault> {
 #[boxed]
 async fn open_on(client: &Client, inode: InodeId, since: Instant) -> Result<FileJournal, PipelineError> {
     let metadata = &client.0.metadata;
-    let registration = metadata.watching().journals.register(inode);
+    let registration = metadata.watching().open_blocks.register(inode);
     let open = Op::OpenJournal(v1::OpenJournal { inode: inode.get(), ..Default::default() });
     let (file, WritableBlock { new, mut encryptor }, session) =
         match allocate(client, open, Scope::Update, since, Duration::ZERO).await? {

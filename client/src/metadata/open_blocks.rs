@@ -1,4 +1,4 @@
-//! Tracks the files for which this client has a write journal, and delivers recalls to their holders.
+//! Tracks the files for which this client has a write journal or a flushed stream, and delivers recalls to their writers.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -8,9 +8,9 @@ use proto::v1::op::Kind as Op;
 use tokio_util::sync::CancellationToken;
 use types::InodeId;
 
-/// The open journals of a client. Clones share them.
+/// The open blocks of a client. Clones share them.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct JournalRegistry(Arc<Mutex<HashMap<InodeId, RegisteredFile>>>);
+pub(crate) struct OpenBlockRegistry(Arc<Mutex<HashMap<InodeId, RegisteredFile>>>);
 
 #[derive(Debug, Default)]
 struct RegisteredFile {
@@ -21,25 +21,25 @@ struct RegisteredFile {
 
 /// Keeps a file in the registry until it is dropped.
 #[derive(Debug)]
-pub(crate) struct JournalRegistration {
-    registry: JournalRegistry,
+pub(crate) struct OpenBlockRegistration {
+    registry: OpenBlockRegistry,
     inode: InodeId,
     recall: CancellationToken,
 }
 
-impl JournalRegistry {
+impl OpenBlockRegistry {
     fn files(&self) -> MutexGuard<'_, HashMap<InodeId, RegisteredFile>> {
         self.0.lock()
     }
 
-    pub(crate) fn register(&self, inode: InodeId) -> JournalRegistration {
+    pub(crate) fn register(&self, inode: InodeId) -> OpenBlockRegistration {
         let mut files = self.files();
         let file = files.entry(inode).or_default();
         file.registrations += 1;
-        JournalRegistration { registry: self.clone(), inode, recall: file.recall.clone() }
+        OpenBlockRegistration { registry: self.clone(), inode, recall: file.recall.clone() }
     }
 
-    /// Delivers a recall. Returns `false` if the inode has no journal, and so is a directory.
+    /// Delivers a recall. Returns `false` if the inode has no open block.
     pub(super) fn recall(&self, inode: InodeId) -> bool {
         self.files().get_mut(&inode).map(|file| std::mem::take(&mut file.recall).cancel()).is_some()
     }
@@ -56,14 +56,14 @@ impl JournalRegistry {
     }
 }
 
-impl JournalRegistration {
+impl OpenBlockRegistration {
     /// Resolves when the leader has recalled the journal.
     pub(crate) async fn recalled(&self) {
         self.recall.cancelled().await;
     }
 }
 
-impl Drop for JournalRegistration {
+impl Drop for OpenBlockRegistration {
     fn drop(&mut self) {
         let mut files = self.registry.files();
         let file = files.get_mut(&self.inode).expect("the file is registered");
