@@ -50,6 +50,9 @@ use watching::ClientWatches;
 /// The maximum number of operations that are queued for a connection task.
 const QUEUE_CAPACITY: usize = 1024;
 
+/// The cluster level of the operations that keep open files safe, such as `HandOverBlock`.
+pub(crate) const OPEN_FILES_LEVEL: u32 = 5;
+
 /// A timeout that never expires in practice.
 pub(crate) const NO_DEADLINE: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 /// The timeout of closing a session. It is short because the namenodes may be stopping too, and the session expires

@@ -29,9 +29,10 @@ pub(crate) mod users;
 pub(crate) mod versions;
 
 use namespace::command::{
-    Abandon, AbandonBlock, AddBlock, Append, AttrChange, Command, Complete, Create, Exchange, Extend, Link, Mkdir,
-    Mknod, NextGeneration, Principal, PutInline, RecoverLease, RemoveXattr, Rename, SetAttr, SetDirectoryKey,
-    SetDirectoryPolicy, SetQuota, SetSupergroup, SetTtl, SetXattr, Symlink, TakeLease, TimeKind, XattrMode,
+    Abandon, AbandonBlock, AddBlock, Append, AttrChange, Command, Complete, Create, Exchange, Extend, HandOverBlock,
+    Link, Mkdir, Mknod, NextGeneration, Principal, PutInline, RecoverLease, RemoveXattr, Rename, SetAttr,
+    SetDirectoryKey, SetDirectoryPolicy, SetQuota, SetSupergroup, SetTtl, SetXattr, Symlink, TakeLease, TimeKind,
+    XattrMode,
 };
 use namespace::directory_policy::DirectorySetting;
 use namespace::lock::{LockKind, LockRequest};
@@ -276,6 +277,9 @@ pub(crate) fn request(
             inode: inode(abandon.inode, "AbandonBlock.inode")?,
             block: proto::block_id(abandon.block, "AbandonBlock.block")?,
         }),
+        Kind::HandOverBlock(wire) => {
+            HandOverBlock { block: proto::block_id(wire.block, "HandOverBlock.block")? }.into()
+        }
         Kind::Complete(complete) => Command::Complete(Complete {
             inode: inode(complete.inode, "Complete.inode")?,
             last: complete.last.map(|wire| block_done(wire, "Complete.last")).transpose()?,

@@ -288,6 +288,7 @@ pub(super) fn places(op: &mut Op) -> Vec<&mut v1::Where> {
         | Op::Extend(_)
         | Op::NextGeneration(_)
         | Op::AbandonBlock(_)
+        | Op::HandOverBlock(_)
         | Op::Abandon(_)
         | Op::CreateUpload(_)
         | Op::PutPart(_)

@@ -300,6 +300,7 @@ fn internal_commands() -> Vec<(Command, &'static str)> {
         (Extend { inode: INODE, written: block_done() }.into(), "Extend ino_42"),
         (NextGeneration { inode: INODE, block, generation, survivors: Vec::new() }.into(), "NextGeneration ino_42"),
         (AbandonBlock { inode: INODE, block }.into(), "AbandonBlock ino_42"),
+        (HandOverBlock { block }.into(), "HandOverBlock ino_42"),
         (Abandon { inode: INODE }.into(), "Abandon ino_42"),
         (SetLock { inode: INODE, request: lock, wait: false }.into(), "SetLock ino_42"),
         (ReleaseLocks { inode: INODE, owner: 5 }.into(), "ReleaseLocks ino_42"),

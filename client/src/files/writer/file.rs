@@ -19,7 +19,7 @@ use super::recovery;
 use crate::blocks::cipher::{BlockEncryptor, WritableBlock};
 use crate::client::Client;
 use crate::metadata::open_blocks::OpenBlockRegistration;
-use crate::metadata::{Metadata, Scope};
+use crate::metadata::{Metadata, OPEN_FILES_LEVEL, Scope};
 use crate::model::attributes::Attributes;
 use crate::model::error;
 use crate::model::error::Fault;
@@ -646,8 +646,14 @@ impl FileTask {
         let block = self.pipeline.as_ref().map(Pipeline::block);
         if let Err(fault) = self.finish_block().await {
             self.pipeline = None;
+            let Some(block) = block else { return Err(fault) };
             // A block with bytes that are visible to readers must not be abandoned.
-            let Some(block) = block.filter(|_| self.committed_length == 0) else { return Err(fault) };
+            if self.committed_length > 0 {
+                if !self.client.0.metadata.has_level(OPEN_FILES_LEVEL).await {
+                    return Err(fault);
+                }
+                return self.call(Op::HandOverBlock(v1::HandOverBlock { block: Some(block.into()) })).await.map(drop);
+            }
             self.abandon_block(block).await?;
         }
         self.commit_under_replicated().await?;
