@@ -2,6 +2,7 @@
 
 mod allocation;
 mod append;
+mod closed_file;
 mod fan_out;
 mod file;
 mod journal;
@@ -35,15 +36,16 @@ use crate::model::place::Place;
 use crate::model::placement::Copies;
 use crate::model::wire;
 
-pub(crate) use file::ClosedFile;
-pub use file::StoredPart;
+pub(crate) use closed_file::ClosedFile;
+pub use closed_file::StoredPart;
 pub use journal::FileJournal;
 pub(crate) use recovery::{recover, start_recovery};
 pub use whole_block::StoredBlock;
 pub(crate) use whole_block::{probe, repeat_on_key_change, store};
 
 use allocation::{PLACEMENT_TIMEOUT, allocate};
-use file::{CloseMode, FileNaming, FileTask, WriterCommand};
+use closed_file::CloseMode;
+use file::{FileNaming, FileTask, WriterCommand};
 use pipeline::PipelineSettings;
 
 /// The capacity of the task's command queue. Each command holds at most one piece.

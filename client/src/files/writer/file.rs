@@ -1,5 +1,7 @@
 //! The task of an open writer. It splits the written data into blocks and commits them at the namenode.
 
+mod closing;
+
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -11,19 +13,16 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tracing::{info, warn};
 use transfer::Buffer;
-use types::{ByteSize, Code, InodeId, Reason, Timestamp};
+use types::{Code, Reason, Timestamp};
 
 use super::allocation::{PLACEMENT_RETRY_INTERVAL, PLACEMENT_TIMEOUT, allocate};
+use super::closed_file::{CloseMode, ClosedFile};
 use super::pipeline::{Pipeline, PipelineError, PipelineSettings};
-use super::recovery;
 use crate::blocks::cipher::{BlockEncryptor, WritableBlock};
 use crate::client::Client;
 use crate::metadata::open_blocks::OpenBlockRegistration;
-use crate::metadata::{Metadata, OPEN_FILES_LEVEL, Scope};
-use crate::model::attributes::Attributes;
-use crate::model::error;
+use crate::metadata::{Metadata, Scope};
 use crate::model::error::Fault;
-use crate::model::named_key::key_name;
 use crate::model::wire;
 
 /// The placement timeout of a file that already has data. It is longer because lost datanodes may be restarting.
@@ -64,70 +63,6 @@ pub(super) enum WriterCommand {
     Abort {
         done: oneshot::Sender<()>,
     },
-}
-
-/// The form in which a closed file is published. Objects and parts have no name until then.
-#[derive(Debug)]
-pub(super) enum CloseMode {
-    File,
-    Object(Box<v1::Publish>),
-    Part(Box<v1::PutPart>),
-}
-
-/// The result of closing a file.
-#[derive(Debug)]
-pub(crate) enum ClosedFile {
-    File(Attributes),
-    Object { attributes: Attributes, etag: String, version: Option<v1::ObjectVersion>, encryption_key: Option<String> },
-    Part(StoredPart),
-}
-
-/// The result of storing a part of a multipart upload.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct StoredPart {
-    /// The inode of the part, which identifies it when the upload is completed.
-    pub inode: InodeId,
-    /// The length in bytes.
-    pub length: u64,
-    /// The time at which the part was stored.
-    pub modified: Timestamp,
-}
-
-impl StoredPart {
-    pub(crate) fn from_wire(wire: &v1::Part) -> Self {
-        let inode = InodeId::new(wire.inode);
-        let modified = Timestamp::from_nanos(wire.modified);
-        Self { inode, length: wire.length, modified }
-    }
-}
-
-impl ClosedFile {
-    pub(crate) fn object(object: v1::Object) -> Result<Self, Fault> {
-        let attributes = object.attributes.ok_or_else(|| error::protocol_fault("a stored object has no attributes"))?;
-        let encryption_key = key_name(&attributes.encryption_key);
-        Ok(Self::Object {
-            attributes: wire::attributes(attributes)?,
-            etag: object.etag,
-            version: object.version,
-            encryption_key,
-        })
-    }
-
-    pub(super) fn into_file(self) -> Result<Attributes, Fault> {
-        match self {
-            Self::File(attributes) | Self::Object { attributes, .. } => Ok(attributes),
-            Self::Part(_) => Err(error::protocol_fault("the reply to closing a file describes a part")),
-        }
-    }
-
-    pub(super) fn into_part(self) -> Result<StoredPart, Fault> {
-        match self {
-            Self::Part(part) => Ok(part),
-            Self::File(_) | Self::Object { .. } => {
-                Err(error::protocol_fault("the reply to storing a part describes a file"))
-            }
-        }
-    }
 }
 
 /// The way in which a file gets its name.
@@ -449,81 +384,6 @@ impl FileTask {
         Ok(())
     }
 
-    async fn close(&mut self, mode: CloseMode) -> Result<ClosedFile, Fault> {
-        self.discard_unused_block();
-        self.finish_block().await?;
-        self.commit_under_replicated().await?;
-        let last_block = self.previous.clone();
-        let closed_file = match mode {
-            CloseMode::Object(publish) => self.publish(*publish, last_block).await?,
-            CloseMode::Part(put) => self.put_part(*put, last_block).await?,
-            CloseMode::File => ClosedFile::File(self.complete(last_block).await?),
-        };
-        self.previous = None;
-        // A completed file must not be abandoned.
-        self.naming = FileNaming::Named;
-        Ok(closed_file)
-    }
-
-    async fn publish(&mut self, mut publish: v1::Publish, last: Option<v1::BlockDone>) -> Result<ClosedFile, Fault> {
-        let complete = v1::Complete { inode: self.settings.inode.get(), last, publish: None, mtime: None };
-        publish.content = Some(v1::publish::Content::Written(complete));
-        match self.call_after_repair(Op::Publish(publish)).await? {
-            v1::reply::Result::Object(object) => ClosedFile::object(*object),
-            other => Err(Metadata::unexpected(&other)),
-        }
-    }
-
-    async fn put_part(&mut self, mut put: v1::PutPart, last: Option<v1::BlockDone>) -> Result<ClosedFile, Fault> {
-        let complete = v1::Complete { inode: self.settings.inode.get(), last, publish: None, mtime: None };
-        put.content = Some(v1::put_part::Content::Written(complete));
-        match self.call_after_repair(Op::PutPart(put)).await? {
-            v1::reply::Result::Part(part) => Ok(ClosedFile::Part(StoredPart::from_wire(&part))),
-            other => Err(Metadata::unexpected(&other)),
-        }
-    }
-
-    async fn complete(&mut self, last: Option<v1::BlockDone>) -> Result<Attributes, Fault> {
-        let publish = match &self.naming {
-            FileNaming::At(destination) => Some(destination.clone()),
-            FileNaming::Named | FileNaming::SuppliedAtClose => None,
-        };
-        let complete = v1::Complete {
-            inode: self.settings.inode.get(),
-            last,
-            publish,
-            mtime: self.mtime.map(Timestamp::signed_nanos),
-        };
-        match self.call_after_repair(Op::Complete(complete)).await? {
-            v1::reply::Result::Attributes(attributes) => wire::attributes(attributes),
-            v1::reply::Result::Done(_) => {
-                let stat = Op::Stat(v1::Stat { place: Some(wire::inode(self.settings.inode)), with_writers: false });
-                self.client.0.metadata.attributes(stat, Scope::Read).await
-            }
-            other => Err(Metadata::unexpected(&other)),
-        }
-    }
-
-    /// Commits a last block that has too few replicas to close the file, by adding an empty block that the namenode
-    /// drops.
-    async fn commit_under_replicated(&mut self) -> Result<(), Fault> {
-        let is_under_replicated =
-            |block: &v1::BlockDone| block.length > 0 && (1..self.settings.min_replicas).contains(&block.replicas.len());
-        if self.previous.as_ref().is_some_and(is_under_replicated) {
-            self.awaits_repair = true;
-            self.first_block = Some(self.add_block().await?);
-            self.discard_unused_block();
-        }
-        Ok(())
-    }
-
-    /// Marks an allocated block that was never written as empty, so that the namenode drops it.
-    fn discard_unused_block(&mut self) {
-        if let Some(WritableBlock { new: unused_block, .. }) = self.first_block.take() {
-            self.previous = Some(wire::block_done(unused_block.block, unused_block.generation, ByteSize::ZERO, &[]));
-        }
-    }
-
     /// Finishes the current block, if there is one.
     async fn finish_block(&mut self) -> Result<(), Fault> {
         let Some(pipeline) = &mut self.pipeline else { return Ok(()) };
@@ -624,57 +484,6 @@ impl FileTask {
     async fn abandon_block(&mut self, block: types::BlockId) -> Result<(), Fault> {
         let abandon = v1::AbandonBlock { inode: self.settings.inode.get(), block: Some(block.into()) };
         self.call(Op::AbandonBlock(abandon)).await.map(|_| ())
-    }
-
-    /// Aborts the write and releases the lease.
-    ///
-    /// An unnamed file is discarded. A named file keeps its complete blocks, and the current one if it can be finished.
-    async fn abort(&mut self) {
-        let outcome = if !matches!(self.naming, FileNaming::Named) {
-            self.pipeline = None;
-            self.call(Op::Abandon(v1::Abandon { inode: self.settings.inode.get() })).await.map(|_| ())
-        } else {
-            self.close_early().await
-        };
-        if let Err(fault) = outcome {
-            warn!(inode = %self.settings.inode, %fault, "cannot abandon a file; its lease ends with the session");
-        }
-    }
-
-    async fn close_early(&mut self) -> Result<(), Fault> {
-        self.discard_unused_block();
-        let block = self.pipeline.as_ref().map(Pipeline::block);
-        if let Err(fault) = self.finish_block().await {
-            self.pipeline = None;
-            let Some(block) = block else { return Err(fault) };
-            // A block with bytes that are visible to readers must not be abandoned.
-            if self.committed_length > 0 {
-                if !self.client.0.metadata.has_level(OPEN_FILES_LEVEL).await {
-                    return Err(fault);
-                }
-                return self.call(Op::HandOverBlock(v1::HandOverBlock { block: Some(block.into()) })).await.map(drop);
-            }
-            self.abandon_block(block).await?;
-        }
-        self.commit_under_replicated().await?;
-        match self.complete(self.previous.clone()).await {
-            Err(fault) if fault.code() == Code::QuotaExceeded => self.close_without_last_block(fault).await,
-            result => result.map(drop),
-        }
-    }
-
-    /// Releases the lease of a file whose last block exceeds a quota. The file would otherwise stay open until the session ends.
-    async fn close_without_last_block(&mut self, refusal: Fault) -> Result<(), Fault> {
-        let Some(block) = self.previous.take().and_then(|last_block| last_block.block) else { return Err(refusal) };
-        let abandon = v1::AbandonBlock { inode: self.settings.inode.get(), block: Some(block) };
-        match self.call(Op::AbandonBlock(abandon)).await {
-            Ok(_) => self.complete(None).await.map(drop),
-            // A part of the block is visible, which recovery keeps. The lease of a relayed stream belongs to its named writer.
-            Err(fault) if fault.code() == Code::InvalidArgument && self.deferral.is_none() => {
-                recovery::recover(&self.client, &self.settings.inode.into(), true).await
-            }
-            Err(fault) => Err(fault),
-        }
     }
 
     /// Sends an operation, and retries it while blocks with too few replicas are being repaired.
