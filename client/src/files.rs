@@ -12,6 +12,7 @@ pub(crate) mod directory_policy;
 pub(crate) mod event_stream;
 pub(crate) mod feeds;
 pub(crate) mod leases;
+mod length;
 pub(crate) mod listing;
 pub(crate) mod locations;
 pub(crate) mod lock_delegation;

@@ -220,6 +220,7 @@ pub(crate) fn request(
         Kind::ReleaseBlocks(release) => content::release(release)?,
         Kind::WriteExtents(write) => content::write(write, settings)?.into(),
         Kind::Truncate(truncate) => content::truncate(truncate, settings)?,
+        Kind::Grow(grow) => content::grow(grow, settings)?,
         Kind::Punch(punch) => content::punch(punch, settings)?,
         Kind::CloneRange(clone) => content::clone_range(clone, settings)?,
         Kind::Concat(concat) => content::concat(concat, settings)?,

@@ -2,7 +2,6 @@
 
 use std::ops::Range;
 
-use bytes::Bytes;
 use types::Code;
 
 use crate::boxed;
@@ -57,8 +56,7 @@ pub(super) async fn copy_range(
     }
     if !range.is_empty() && target.length.get() < target_offset(range.end) {
         // The range ends in a hole. A truncation could cut off what another client has just written behind it.
-        let last_byte = target_offset(range.end - 1);
-        target = client.write_at(target.inode, last_byte, Bytes::from_static(&[0]), options).await?.attributes;
+        target = client.grow(target.inode, target_offset(range.end), options).await?;
     }
     Ok(target)
 }

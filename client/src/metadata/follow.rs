@@ -193,6 +193,7 @@ pub(super) fn places(op: &mut Op) -> Vec<&mut v1::Where> {
         Op::Mknod(op) => [op.place.as_mut(), None],
         Op::WriteExtents(op) => [op.place.as_mut(), None],
         Op::Truncate(op) => [op.place.as_mut(), None],
+        Op::Grow(op) => [op.place.as_mut(), None],
         Op::Punch(op) => [op.place.as_mut(), None],
         Op::Extents(op) => [op.place.as_mut(), None],
         Op::CloneRange(op) => [op.from.as_mut(), op.to.as_mut()],

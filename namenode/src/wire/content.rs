@@ -1,7 +1,7 @@
 //! Decodes the operations that change the content of files.
 
 use namespace::command::{
-    AllocateBlocks, CloneRange, Command, Concat, ContentTerms, Edit, Punch, PutBlocks, ReleaseBlocks, Truncate,
+    AllocateBlocks, CloneRange, Command, Concat, ContentTerms, Edit, Grow, Punch, PutBlocks, ReleaseBlocks, Truncate,
     WriteExtents,
 };
 use proto::{WireError, v1};
@@ -92,6 +92,10 @@ pub(super) fn truncate(truncate: v1::Truncate, settings: &NamenodeSettings) -> R
     let length = truncate.length;
     let terms = terms(truncate.terms, settings);
     Ok(Command::Truncate(Truncate { place: place(truncate.place, "Truncate.place")?, length, terms }))
+}
+
+pub(super) fn grow(grow: v1::Grow, settings: &NamenodeSettings) -> Result<Command, WireError> {
+    Ok(Grow { place: place(grow.place, "Grow.place")?, length: grow.length, terms: terms(grow.terms, settings) }.into())
 }
 
 pub(super) fn punch(punch: v1::Punch, settings: &NamenodeSettings) -> Result<Command, WireError> {

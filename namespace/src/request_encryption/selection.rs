@@ -4,7 +4,7 @@ use encryption::KeyId;
 use types::InodeId;
 
 use crate::command::{
-    AddBlock, Append, CheckpointJournal, CloneRange, Command, Concat, Create, Delegate, OpenHandle, OpenJournal,
+    AddBlock, Append, CheckpointJournal, CloneRange, Command, Concat, Create, Delegate, Grow, OpenHandle, OpenJournal,
     Publish, Punch, PutBlocks, PutInline, TakeLease, Truncate, WriteExtents,
 };
 use crate::model::ciphertext::is_encrypted_xattr;
@@ -87,6 +87,7 @@ pub(super) fn select(
         | Command::CheckpointJournal(CheckpointJournal { write: Some(WriteExtents { place, .. }), .. })
         | Command::Append(Append { place, .. })
         | Command::Truncate(Truncate { place, .. })
+        | Command::Grow(Grow { place, .. })
         | Command::Punch(Punch { place, .. })
         | Command::CloneRange(CloneRange { to: place, .. })
         | Command::Concat(Concat { to: place, .. }) => existing_file(view, caller, place),

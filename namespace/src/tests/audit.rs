@@ -193,6 +193,7 @@ fn change_commands() -> Vec<(Command, &'static str)> {
         (open_handle(true, false).into(), "OpenHandle /f"),
         (open_handle(false, true).into(), "OpenHandle /f"),
         (Truncate { place: at("/f"), length: 0, terms }.into(), "Truncate /f"),
+        (Grow { place: at("/f"), length: 0, terms }.into(), "Grow /f"),
         (Punch { place: at("/f"), offset: 0, length: 1, terms }.into(), "Punch /f"),
         (
             CloneRange {

@@ -5,7 +5,6 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use client::{Attributes, Client, ContentOptions, ExtentMap};
-use types::MAX_FILE;
 
 use super::BufferedFile;
 use super::admission::WriteRoute;
@@ -38,17 +37,9 @@ impl BufferedFile {
     }
 
     /// Sets the length, unless the file has at least that length. In either case the file counts as modified.
-    ///
-    /// A file that is shorter is truncated to `length`, which cuts off what another client adds beyond it at the same moment.
     pub async fn extend(self: &Arc<Self>, length: u64, origin: WriteOrigin) -> Result<(), Error> {
-        self.flush().await?;
-        // The cached length may miss appends by other clients, which must not be cut off.
-        let current = self.writer(&self.context.client).lstat(self.inode).await?.length.get();
-        if current < length {
-            return self.truncate(length, origin).await.map(drop);
-        }
-        // An empty hole changes only the times and the privileges. Beyond the end, it does not count as a rewrite.
-        self.punch(MAX_FILE.get(), 0, origin).await
+        let grow = |client: Client, options| async move { client.grow(self.inode, length, options).await };
+        self.flush_and_apply(origin, grow).await.map(drop)
     }
 
     /// Turns a range into a hole. The length does not change.
