@@ -458,7 +458,22 @@ impl Metadata {
                 result => return result,
             }
         }
-        self.send_to(&self.requests, op, scope).await
+        match self.send_to(&self.requests, op, scope).await {
+            Err(Fault::CommitInDoubt { query, unresolved }) => {
+                Box::pin(self.find_outcome(*query)).await.unwrap_or(Err(*unresolved))
+            }
+            result => result,
+        }
+    }
+
+    /// Returns the reply to a commit of an expired session, or [`Fault::SessionLost`] if it was not applied. Returns `None` if
+    /// the cluster does not know, as below level 5.
+    async fn find_outcome(&self, query: v1::FindOutcome) -> Option<Result<SessionReply, Fault>> {
+        let session = SessionId::new(query.session);
+        match self.send_to(&self.requests, v1::op::Kind::FindOutcome(query), Scope::Read).await.ok()?.0 {
+            v1::reply::Result::Done(_) => Some(Err(Fault::SessionLost)),
+            written => Some(Ok((written, session))),
+        }
     }
 
     /// Sends an operation to a namenode and waits for the reply.

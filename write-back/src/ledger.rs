@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
-use types::journal::{MAX_RECORD, MAX_UNCOMMITTED};
+use types::journal::{MAX_RECORD, MAX_UNCOMMITTED, RecordHeader};
 
 use crate::dirty::{DirtyBatch, slices};
 use crate::range_set::RangeSet;
@@ -27,6 +27,23 @@ struct WriteSet {
     ranges: RangeSet,
     /// The subset that was appended, and thus belongs at the end of the file.
     appended: RangeSet,
+}
+
+impl WriteSet {
+    /// Returns the writes whose records end beyond `position`. Each range has one record, and the last of them ends at `end`.
+    fn beyond(&self, position: u64, end: u64) -> Self {
+        let size = |range: &Range<u64>| RecordHeader::SIZE as u64 + range.end - range.start;
+        let mut following: u64 = self.ranges.iter().map(|range| size(&range)).sum();
+        let mut rest = Self { ranges: self.ranges.clone(), appended: self.appended.clone() };
+        for range in self.ranges.iter() {
+            following -= size(&range);
+            if end <= position + following {
+                rest.ranges.remove(range.clone());
+                rest.appended.remove(range);
+            }
+        }
+        rest
+    }
 }
 
 /// The writes that one batch contains.
@@ -49,7 +66,8 @@ pub(crate) enum RemainderPart {
 impl BatchWrites {
     /// Returns the runs of `batch` that a journal of length `durable` does not hold (invariant 3), in the order in which to store them.
     pub(crate) fn remainder(&self, batch: &DirtyBatch, durable: u64) -> Vec<RemainderPart> {
-        let in_doubt = self.journaled.iter().filter(|(end, _)| *end > durable).map(|(_, writes)| (writes, true));
+        let missing: Vec<_> = self.journaled.iter().map(|(end, writes)| writes.beyond(durable, *end)).collect();
+        let in_doubt = missing.iter().map(|writes| (writes, true));
         let mut fixed = RangeSet::default();
         let mut appends = Vec::new();
         for (writes, is_in_doubt) in in_doubt.chain([(&self.unsynced, false)]) {

@@ -130,6 +130,7 @@ impl Client {
     /// - [`Reason::KeyMismatch`] if the blocks do not have the encryption key of the file, which may have
     ///   changed. Store them again.
     /// - [`Code::SessionExpired`] if the session that stored the blocks has ended.
+    /// - [`Code::Unknown`] if the reply was lost with the session. From cluster level 5, this takes an outage of more than a day.
     /// - [`Code::LeaseHeld`] if another client has the file open for writing.
     pub async fn commit(
         &self,

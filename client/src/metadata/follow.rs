@@ -194,6 +194,7 @@ pub(super) fn places(op: &mut Op) -> Vec<&mut v1::Where> {
         Op::WriteExtents(op) => [op.place.as_mut(), None],
         Op::Truncate(op) => [op.place.as_mut(), None],
         Op::Grow(op) => [op.place.as_mut(), None],
+        Op::FindOutcome(op) => [op.file.as_mut(), None],
         Op::Punch(op) => [op.place.as_mut(), None],
         Op::Extents(op) => [op.place.as_mut(), None],
         Op::CloneRange(op) => [op.from.as_mut(), op.to.as_mut()],

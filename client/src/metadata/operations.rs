@@ -536,11 +536,21 @@ impl OperationTracker {
 
 /// Returns the error of an operation whose session ended before its reply.
 fn session_loss_fault(pending: &PendingOperation) -> Fault {
-    match pending.scope {
+    let fault = match pending.scope {
         Scope::Lease(_) | Scope::CloseSession | Scope::Wait => Fault::SessionLost,
-        // It may have been applied before the session ended, which can no longer be determined.
+        // It may have been applied before the session ended.
         Scope::Read | Scope::Update => Fault::OutcomeUnknown,
-    }
+    };
+    let (Op::WriteExtents(write) | Op::CheckpointJournal(v1::CheckpointJournal { write: Some(write), .. })) =
+        &pending.op
+    else {
+        return fault;
+    };
+    let Some((session, sequence)) = pending.identity.filter(|_| pending.is_in_doubt) else { return Fault::SessionLost };
+    let query = v1::FindOutcome { file: write.place.clone(), session: session.get(), sequence, journal: None };
+    // Callers repeat a commit after `SessionLost`, which would duplicate an append.
+    let unresolved = if write.append { Fault::OutcomeUnknown } else { fault };
+    Fault::CommitInDoubt { query: query.into(), unresolved: unresolved.into() }
 }
 
 #[cfg(test)]

@@ -175,6 +175,10 @@ pub(crate) enum Fault {
         "the session ended before the reply arrived, so the outcome is unknown; check the result and retry if needed"
     )]
     OutcomeUnknown,
+    /// A commit that the namenode may have applied before its session ended. The metadata client resolves it with `query`, and
+    /// returns `unresolved` if that fails.
+    #[error("{unresolved}")]
+    CommitInDoubt { query: Box<proto::v1::FindOutcome>, unresolved: Box<Self> },
     #[error("{peer} violated the protocol: {problem}; do all components run the same version?")]
     Protocol { peer: String, problem: String },
     #[error(
@@ -234,7 +238,7 @@ impl Fault {
             Self::Configuration(_) => Code::InvalidArgument,
             Self::Closed | Self::Unreachable { .. } => Code::Io,
             Self::SessionLost => Code::SessionExpired,
-            Self::OutcomeUnknown => Code::Unknown,
+            Self::OutcomeUnknown | Self::CommitInDoubt { .. } => Code::Unknown,
             Self::Protocol { .. } => Code::Incompatible,
             Self::NoReplica { damaged: true, .. } => Code::Corrupt,
             Self::NoReplica { damaged: false, .. } | Self::Broken(_) => Code::Io,

@@ -20,6 +20,7 @@ queries! {
     FindDirectoryPolicy in find_directory_policy,
     FindNewFileKey in find_new_file_key,
     FindNotificationRules in find_notification_rules,
+    FindOutcome in find_outcome,
     FindSnapshots in find_snapshots,
     FindSupergroup in find_supergroup,
     FindTargets in find_targets,

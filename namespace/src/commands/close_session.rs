@@ -21,6 +21,6 @@ impl Operation for CloseSession {
     }
 
     fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
-        ExpireSession { session: self.session, limit: CLOSE_LEASES }.apply(txn)
+        ExpireSession { session: self.session, limit: CLOSE_LEASES }.step(txn, false)
     }
 }

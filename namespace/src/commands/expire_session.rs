@@ -7,7 +7,7 @@ use crate::model::limits::{MAX_STEP, RESULT_SLOTS, REVOKED_LEASES, REVOKED_SESSI
 use crate::model::{AuditedOperation, LeaseRow, Outcome, Reply, Rows, ViewError, key, rows};
 use crate::rules::transaction::Transaction;
 use crate::rules::writer::FileUnderLease;
-use crate::rules::{delegations, handles, journals, locks, pending, sessions};
+use crate::rules::{delegations, handles, journals, locks, outcomes, pending, sessions};
 
 /// Runs one step of ending an expired session: releases at most `limit` leases, lock rows, open files and preallocated
 /// blocks. The first step fences the session, and the last one removes it. Issued by the leader.
@@ -25,6 +25,13 @@ impl Operation for ExpireSession {
     }
 
     fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
+        self.step(txn, true)
+    }
+}
+
+impl ExpireSession {
+    /// Runs the step. With `keeps_outcomes`, the client can later query which of its commits were applied.
+    pub(super) fn step(&self, txn: &mut Transaction<'_>, keeps_outcomes: bool) -> Outcome<Reply> {
         let Self { session, limit } = *self;
         let Some(row) = txn.rows.session(session)? else { return Ok(Reply::Step { more: false }) };
         delegations::revoke(txn, session)?;
@@ -42,7 +49,12 @@ impl Operation for ExpireSession {
             sessions::begin_ending(txn, session, row);
             return Ok(Reply::Step { more: true });
         }
-        for (key, _) in txn.rows.page(&key::results(session), RESULT_SLOTS as usize)? {
+        let results = txn.rows.page(&key::results(session), RESULT_SLOTS as usize)?;
+        // A named writer sends no commands of its own.
+        if keeps_outcomes && row.writer.is_none() {
+            outcomes::keep_commits(txn, session, &results)?;
+        }
+        for (key, _) in results {
             txn.remove(key);
         }
         sessions::remove(txn, session, &row);

@@ -11,7 +11,7 @@ use crate::model::{
 };
 use crate::rules::content::ContentEditor;
 use crate::rules::transaction::Transaction;
-use crate::rules::{classes, extents, journals, replicas};
+use crate::rules::{classes, extents, journals, outcomes, replicas};
 
 /// Ends the recovery of a write journal: the records behind its checkpoint become extents of the file. They were acknowledged, so no
 /// quota or permission refuses them. Issued by the leader.
@@ -53,6 +53,16 @@ impl Operation for ReplayJournal {
                 self.insert(txn, content, &extents)?;
                 journals::remove(txn, &journal);
             }
+        }
+        if let Some(content) = journals::target(&txn.rows, &journal)? {
+            let replayed: u64 =
+                self.records.iter().map(|record| RecordHeader::SIZE as u64 + u64::from(record.length)).sum();
+            let attributes = content.row.attributes(None);
+            outcomes::keep_replay(
+                txn,
+                block,
+                &Reply::Written { attributes, offset: journal.checkpoint + replayed, next: None },
+            );
         }
         Ok(Reply::Done)
     }

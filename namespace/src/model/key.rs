@@ -16,6 +16,7 @@
 //! | `o` session inode | nothing: a file that the session writes |
 //! | `Q` uid name | the id of the session of a named writer |
 //! | `@` period uid client number | [`Reply`](crate::model::Reply): the result of a relayed call |
+//! | `@` period session sequence, `@` period block | the same for a commit of an expired session, and for the replay of a journal |
 //! | `g` inode | [`GarbageRow`](crate::model::GarbageRow): a removed inode that is not freed yet |
 //! | `r` storage due block generation | a replica to delete: nothing, or from level 2 a `RemovalRow` |
 //! | `p` inode directory name | nothing: a name of an inode with a row under `h` |

@@ -39,6 +39,7 @@ pub(crate) mod named_keys;
 pub(crate) mod named_writers;
 pub(crate) mod names;
 pub(crate) mod open_for_writing;
+pub(crate) mod outcomes;
 pub(crate) mod pending;
 pub(crate) mod privileges;
 pub(crate) mod protection;

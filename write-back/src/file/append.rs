@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{Attributes, ContentOptions, FileReader};
+use client::{Attributes, ContentOptions};
 use futures::FutureExt as _;
 use types::journal::MAX_RECORD;
 use types::{Code, MAX_FILE, SessionId, Timestamp};
@@ -23,9 +23,6 @@ use crate::append_buffer::AppendBatch;
 use crate::error::{Cause, Error};
 use crate::store;
 use crate::uploader::RetryPolicy;
-
-/// The maximum number of bytes from other writers that are searched for an append whose reply was lost.
-const MAX_SEARCH: usize = 64 << 20;
 
 impl BufferedFile {
     /// Buffers an append, unless the cluster is known to refuse it. Waits for memory.
@@ -135,14 +132,14 @@ impl BufferedFile {
         self.check_not_discarded().await?;
         let client = self.writer(&self.context.uploader.client(session));
         match store::append(&client, self.commit_target(), data.clone(), options).await {
-            // The session expired before the reply came, so the data may be in the file.
-            Err(error) if session.is_none() && matches!(error.code(), Code::SessionExpired | Code::Unknown) => {
-                let search = || async { find_appended(&client.open(self.inode).await?, length, data).await }.boxed();
-                match self.context.uploader.repeat(self, None, RetryPolicy::WhileTransient, search).await {
-                    Ok(found) => found.ok_or(error.into()),
+            // The cluster cannot report the outcome. Equal content would prove nothing, but a file that is too short does.
+            Err(error) if session.is_none() && error.code() == Code::Unknown => {
+                let stat = || async { Ok(client.lstat(self.inode).await?) }.boxed();
+                match self.context.uploader.repeat(self, None, RetryPolicy::WhileTransient, stat).await {
+                    Ok(file) if (length..length + data.len() as u64).contains(&file.length.get()) => Err(error.into()),
+                    Err(failure) if !failure.is_temporary() => Err(failure),
                     // Another attempt could append the data twice.
-                    Err(failure) if failure.is_temporary() => Err(Cause::OutcomeUnknown.into()),
-                    Err(failure) => Err(failure),
+                    Ok(_) | Err(_) => Err(Cause::OutcomeUnknown.into()),
                 }
             }
             Err(error) if error.code() == Code::TooLarge => {
@@ -152,15 +149,4 @@ impl BufferedFile {
             appended => Ok(appended?.attributes),
         }
     }
-}
-
-/// Searches the file after offset `length` for appended data. Returns the file's attributes if the data is found.
-async fn find_appended(file: &FileReader, length: u64, data: &[u8]) -> Result<Option<Attributes>, Error> {
-    let added = file.attributes().length.get().saturating_sub(length);
-    let added =
-        usize::try_from(added).ok().filter(|added| *added <= data.len() + MAX_SEARCH).ok_or(Cause::OutcomeUnknown)?;
-    let mut tail = vec![0; added];
-    let filled = file.read_at(length, &mut tail).await?;
-    let is_found = tail[..filled].windows(data.len()).any(|part| part == data);
-    Ok(is_found.then(|| file.attributes().clone()))
 }

@@ -15,7 +15,7 @@ use types::{Code, SessionId, Timestamp};
 
 use super::BufferedFile;
 use crate::dirty::DirtyBatch;
-use crate::error::Error;
+use crate::error::{Cause, Error};
 use crate::ledger::{JournalLedger, RemainderPart, SyncPlan};
 use crate::state::{FileState, FrozenBatch, JournalCheckpoint, OpenJournal};
 use crate::uploader::RetryPolicy;
@@ -199,15 +199,19 @@ impl BufferedFile {
         info!(inode = %self.inode, %error, "handing a write journal over to recovery");
         self.detach_journal(&checkpoint.journal);
         checkpoint.journal.hand_over().await?;
+        let replay = uploader.watch(&**self, checkpoint.journal.replay_outcome()).await;
+        // Synced records that `fs recover --accept-loss` gave up are not written again.
+        let stored_length = replay.as_ref().map_or(0, |replay| replay.offset).max(checkpoint.journal.durable_length());
         if !batch.holes.is_empty() {
             self.store_batch(&DirtyBatch { runs: Vec::new(), ..batch.clone() }, *session, options).await?;
         }
-        for part in checkpoint.writes.remainder(batch, checkpoint.journal.durable_length()) {
+        for part in checkpoint.writes.remainder(batch, stored_length) {
             match part {
                 RemainderPart::Runs(runs) => {
                     self.store_batch(&DirtyBatch { id: batch.id, runs, holes: Vec::new() }, *session, options).await?;
                 }
                 RemainderPart::Append(in_doubt, data) => {
+                    let in_doubt = in_doubt.filter(|_| replay.is_none());
                     uploader.watch(&**self, self.replay_append(*session, in_doubt, &data, options)).await?;
                 }
             }
@@ -219,7 +223,8 @@ impl BufferedFile {
         Ok(current.unwrap_or_else(|_| self.lock().attributes.clone()))
     }
 
-    /// Appends data of a recovered journal, unless the recovery has placed it at the offset `in_doubt`.
+    /// Appends data of a recovered journal. Fails if the file has equal bytes at the offset `in_doubt`, because they may be
+    /// those of the recovery or of another writer.
     async fn replay_append(
         &self,
         session: Option<SessionId>,
@@ -233,15 +238,13 @@ impl BufferedFile {
             if let Some(offset) = in_doubt
                 && client.open(self.inode).await?.bytes_at(offset, data.len()).await? == data
             {
-                return Ok(None);
+                return Err(Cause::OutcomeUnknown.into());
             }
-            Ok(Some(client.lstat(self.inode).await?.length.get()))
+            Ok(client.lstat(self.inode).await?.length.get())
         };
         let policy = RetryPolicy::UntilFinal;
-        match uploader.repeat(self, None, policy, || length_unless_placed().boxed()).await? {
-            Some(length) => self.store_append(policy, session, data, length, options).await.map(drop),
-            None => Ok(()),
-        }
+        let length = uploader.repeat(self, None, policy, || length_unless_placed().boxed()).await?;
+        self.store_append(policy, session, data, length, options).await.map(drop)
     }
 }
 

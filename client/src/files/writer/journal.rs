@@ -26,7 +26,7 @@ use super::pipeline::{PipelineError, PipelineSettings};
 use crate::blocks::cipher::{BlockEncryptor, StoredBytes, WritableBlock};
 use crate::boxed;
 use crate::client::Client;
-use crate::files::content::{Edit, write_extents};
+use crate::files::content::{Edit, Written, write_extents};
 use crate::metadata::open_blocks::OpenBlockRegistration;
 use crate::metadata::{Metadata, Scope};
 use crate::model::attributes::Attributes;
@@ -290,6 +290,17 @@ impl FileJournal {
     /// Ends the journal and leaves its records to the leader, which replays them.
     pub async fn hand_over(&self) -> Result<(), Error> {
         self.end(true).await
+    }
+
+    /// Waits for the replay of a journal that was handed over or taken away, and returns the file as the replay left it.
+    /// [`Written::offset`] is the length of the journal up to which its records are part of the file.
+    ///
+    /// Returns `None` if the cluster does not report that: below level 5, after a day, or if the file is gone or inaccessible.
+    pub async fn replay_outcome(&self) -> Option<Written> {
+        let file = Some(wire::inode(self.block.inode()));
+        let find = Op::FindOutcome(v1::FindOutcome { file, journal: Some(self.block.into()), ..Default::default() });
+        let Reply::Written(written) = self.client.0.metadata.call(find, Scope::Read).await.ok()?.0 else { return None };
+        Some(Written { attributes: wire::attributes(written.attributes?).ok()?, offset: written.offset })
     }
 
     #[boxed(Sync)]

@@ -80,6 +80,7 @@ impl Footprint {
                 | Op::CancelLocks(_)
                 | Op::ReturnLocks(_)
                 | Op::ReadSnapshot(_)
+                | Op::FindOutcome(_)
                 | Op::Unwatch(_),
                 _,
             ) => return Self::None,
