@@ -43,6 +43,8 @@ fn main() -> std::io::Result<()> {
         .boxed(".ashlar.v1.Attributes.object")
         .boxed(".ashlar.v1.Attributes.policy")
         .boxed(".ashlar.v1.Attributes.quota")
+        // Few operations have one.
+        .boxed(".ashlar.v1.Op.precondition")
         // These hold secrets, so `src/secret.rs` implements a redacting `Debug`.
         .skip_debug([".ashlar.v1.Token", ".ashlar.v1.TokenKey", ".ashlar.v1.SignInRequest", ".ashlar.v1.BlockKey"])
         .compile_protos(&files, &[root.to_path_buf()])

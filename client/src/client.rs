@@ -282,7 +282,7 @@ impl Client {
         self.0.origin.as_ref().unwrap_or(self)
     }
 
-    fn with_parts(&self, metadata: Metadata, config: Config) -> Self {
+    pub(crate) fn with_parts(&self, metadata: Metadata, config: Config) -> Self {
         Self(Arc::new(self.shared_state(metadata, config)))
     }
 

@@ -3,6 +3,7 @@
 pub(crate) mod acl;
 pub(crate) mod ancestors;
 pub(crate) mod checked_paths;
+mod conditional;
 pub(crate) mod content;
 pub(crate) mod content_handle;
 pub(crate) mod copy;

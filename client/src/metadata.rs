@@ -14,6 +14,7 @@ pub(crate) mod login;
 pub(crate) mod open_blocks;
 mod operations;
 pub(crate) mod other_server;
+pub(crate) mod precondition;
 pub(crate) mod sign_on;
 pub(crate) mod snapshots;
 pub(crate) mod watching;
@@ -44,6 +45,7 @@ pub(crate) use deferred::clock;
 pub(crate) use dial::error_chain;
 use file_keys::FileKeyCache;
 use operations::LatestIndex;
+use precondition::SharedPrecondition;
 use snapshots::SnapshotInodes;
 use watching::ClientWatches;
 
@@ -86,6 +88,7 @@ pub(crate) struct MetadataRequest {
     /// The principal of the operation; `None` means the stream's principal.
     principal: Option<Arc<v1::Principal>>,
     relay: Option<v1::Relay>,
+    precondition: Option<SharedPrecondition>,
     deadline: Instant,
     reply_sender: oneshot::Sender<Result<SessionReply, Fault>>,
 }
@@ -108,6 +111,7 @@ pub(crate) struct Metadata {
     /// The only session under which changes may be made, if the handle is bound to one.
     session: Option<SessionId>,
     relay: Option<Arc<v1::Relay>>,
+    precondition: Option<SharedPrecondition>,
     watching: Arc<ClientWatches>,
     deferral: Arc<OnceLock<Arc<Deferral>>>,
     connector: NamenodeConnector,
@@ -182,6 +186,7 @@ impl Metadata {
             principal,
             session: None,
             relay: None,
+            precondition: None,
             watching,
             deferral: Arc::default(),
             connector,
@@ -219,13 +224,22 @@ impl Metadata {
         Self { session: Some(session), ..self.clone() }
     }
 
+    /// Returns a handle whose changes depend on a precondition.
+    pub(crate) fn with_precondition(&self, precondition: SharedPrecondition) -> Self {
+        Self { precondition: Some(precondition), ..self.clone() }
+    }
+
+    fn precondition_for(&self, op: &v1::op::Kind) -> Option<&SharedPrecondition> {
+        self.precondition.as_ref().filter(|_| precondition::applies_to(op))
+    }
+
     /// Returns a handle that relays the updates of a gateway's client.
     pub(crate) fn relaying(&self, relay: Option<v1::Relay>) -> Self {
         Self { relay: relay.map(Arc::new), ..self.clone() }
     }
 
     /// Returns the relay information to send with an operation; `None` for a query or if this handle does not relay.
-    /// The call id is omitted for updates that may be repeated, such as the steps of a truncation.
+    /// The call id is omitted for updates that may be repeated.
     fn relay_for_op(&self, op: &v1::op::Kind, scope: Scope) -> Option<v1::Relay> {
         use v1::op::Kind as Op;
         let relay = self.relay.as_deref().filter(|_| scope != Scope::Read)?;
@@ -243,6 +257,9 @@ impl Metadata {
                 | Op::RenameSnapshot(_)
                 | Op::DeleteSnapshot(_)
         );
+        // Below that level, the result of the first step of a truncation would answer all the others.
+        let is_shrink = matches!(op, Op::Truncate(_)) && self.precondition.is_some();
+        let has_call_id = has_call_id || (is_shrink && self.classes.level() >= OPEN_FILES_LEVEL);
         Some(v1::Relay { call: relay.call.clone().filter(|_| has_call_id), ..relay.clone() })
     }
 
@@ -492,7 +509,16 @@ impl Metadata {
         let deadline = Instant::now() + self.op_timeout;
         let (reply_sender, reply_receiver) = oneshot::channel();
         let relay = self.relay_for_op(&op, scope);
-        let request = MetadataRequest { op, scope, principal: self.principal.clone(), relay, deadline, reply_sender };
+        let precondition = self.precondition_for(&op).cloned();
+        let request = MetadataRequest {
+            op,
+            scope,
+            principal: self.principal.clone(),
+            relay,
+            precondition,
+            deadline,
+            reply_sender,
+        };
         match tokio::time::timeout_at(deadline, requests.send(request)).await {
             // No timeout is needed here: the connection fails the request at its deadline.
             Ok(Ok(())) => reply_receiver.await.unwrap_or(Err(Fault::Closed)),
@@ -513,6 +539,7 @@ impl Metadata {
             deadline: Instant::now() + NO_DEADLINE,
             principal: self.principal.clone(),
             relay: None,
+            precondition: None,
             reply_sender,
         };
         self.requests.send(request).await.map_err(|_| Fault::Closed)?;

@@ -175,6 +175,7 @@ mod tests {
                 principal: None,
                 relay: None,
                 encryption: None,
+                precondition: None,
             };
             let data = LogEntryBatch { requests: vec![request] }.encode().into();
             let entry = Entry { index, data, ..Entry::default() };
@@ -216,6 +217,7 @@ mod tests {
                 principal: None,
                 relay: None,
                 encryption: None,
+                precondition: None,
             };
             let format = Format { cluster: ClusterId::from_bytes([7; 16]), owner: None }.into();
             let mut requests = vec![Request { command: format, ..request(&1) }];

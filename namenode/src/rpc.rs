@@ -23,7 +23,7 @@ mod membership;
 mod metadata;
 mod named_keys;
 pub(crate) mod open_files;
-mod parts;
+pub(crate) mod parts;
 mod peer;
 mod peers;
 mod policies;
@@ -128,7 +128,15 @@ impl ServiceContext {
         let time = wall_clock();
         let requests = commands
             .into_iter()
-            .map(|command| Request { time, origin: None, command, principal: None, relay: None, encryption: None })
+            .map(|command| Request {
+                time,
+                origin: None,
+                command,
+                principal: None,
+                relay: None,
+                encryption: None,
+                precondition: None,
+            })
             .collect();
         self.state.raft.propose(requests, Box::new(move |result| drop(sender.send(result))));
         match tokio::time::timeout(PROPOSAL_TIMEOUT, receiver).await {

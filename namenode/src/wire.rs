@@ -17,6 +17,7 @@ mod key_options;
 mod keys;
 pub(crate) mod notifications;
 mod page_size;
+mod precondition;
 pub(crate) mod relay;
 mod reply;
 mod sessions;
@@ -63,6 +64,7 @@ pub(crate) use journals::JournalTail;
 pub(crate) use key_options::{chosen_key, file_target, key_options};
 pub(crate) use keys::{access_keys, buckets, key_page, opened_object};
 pub(crate) use page_size::fit_page;
+pub(crate) use precondition::precondition;
 pub(crate) use reply::{
     effective_policy, empty_reply, extents, listing, opened, refusal, reply, stat_reply, supergroup, with_write_token,
     xattr, xattr_names,

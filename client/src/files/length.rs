@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use proto::v1;
 use proto::v1::op::Kind as Op;
-use types::MAX_FILE;
+use proto::v1::precondition::Expected;
+use types::{InodeId, MAX_FILE};
 
 use super::content::terms;
 use crate::client::Client;
@@ -15,6 +16,17 @@ use crate::model::place::Place;
 use crate::model::wire;
 
 impl Client {
+    /// Truncates a file like [`Self::truncate`], provided that it has at least `length` bytes.
+    ///
+    /// # Errors
+    ///
+    /// Fails with [`Code::PreconditionFailed`](types::Code::PreconditionFailed) if it is shorter. A cluster below level 5 extends it.
+    pub async fn shrink(&self, file: InodeId, length: u64, options: ContentOptions) -> Result<Attributes, Error> {
+        // This refreshes the level, which decides whether the call of a relay is recorded.
+        self.0.metadata.has_level(OPEN_FILES_LEVEL).await;
+        self.expecting(file, Expected::MinLength(length)).truncate(file, length, options).await
+    }
+
     /// Extends a file with zeros to at least `length`. It counts as modified even if it is long enough.
     ///
     /// Below cluster level 5 this writes a zero as the last byte, which replaces a byte that another client writes there at

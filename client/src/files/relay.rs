@@ -74,7 +74,7 @@ impl Relay {
     ///
     /// With a `call`, an operation that creates, appends to, renames, deletes or concatenates files, or that changes an extended
     /// attribute or a snapshot, succeeds once. For at least ten minutes, a repetition through any gateway returns the first result.
-    /// Use such a handle for only one of these operations.
+    /// From cluster level 5, the same holds for [`Client::shrink`]. Use such a handle for only one of these operations.
     #[must_use]
     pub fn acting_for(&self, user: User, call: Option<CallId>) -> Self {
         let conventions = self.conventions;

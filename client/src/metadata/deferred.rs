@@ -129,7 +129,8 @@ impl Deferral {
 
     /// Answers an operation, locally if possible.
     pub(super) async fn call(&self, metadata: &Metadata, op: Op, scope: Scope) -> Result<SessionReply, Fault> {
-        if metadata.watching().open_blocks.forbids_deferral(&op) {
+        let is_conditional = metadata.precondition_for(&op).is_some_and(|shared| shared.get().is_some());
+        if is_conditional || metadata.watching().open_blocks.forbids_deferral(&op) {
             return Box::pin(self.call_direct(metadata, op, scope)).await;
         }
         let principal = self.principal_of(metadata);

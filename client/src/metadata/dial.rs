@@ -103,7 +103,7 @@ pub(super) async fn call_once(
     op: v1::op::Kind,
 ) -> Option<v1::reply::Result> {
     let mut stream = open_stream(connector, address, hello).await.ok()?;
-    let ops = vec![v1::Op { tag: 1, sequence: 0, principal: None, kind: Some(op), relay: None }];
+    let ops = vec![v1::Op { tag: 1, sequence: 0, principal: None, kind: Some(op), relay: None, precondition: None }];
     stream.to.send(v1::OpBatch { hello: None, ops }).await.ok()?;
     loop {
         if let Some(reply) = stream.from.try_next().await.ok()??.replies.pop() {

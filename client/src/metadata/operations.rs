@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use tracing::{debug, warn};
 use types::{Code, Reason, SessionId};
 
+use super::precondition::SharedPrecondition;
 use super::{MetadataRequest, Scope, SessionReply};
 use crate::model::error::Fault;
 
@@ -37,11 +38,12 @@ const KEY_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Debug)]
 struct PendingOperation {
     op: Op,
-    /// The encoded length of `op`, `principal` and `relay`.
+    /// The encoded length of `op`, `principal`, `relay` and `precondition`.
     size: usize,
     scope: Scope,
     principal: Option<Arc<v1::Principal>>,
     relay: Option<v1::Relay>,
+    precondition: Option<SharedPrecondition>,
     deadline: Instant,
     queued_at: Instant,
     reply_sender: oneshot::Sender<Result<SessionReply, Fault>>,
@@ -176,16 +178,18 @@ impl OperationTracker {
 
     /// Queues an operation, or completes it immediately if it is too large or its session has ended.
     pub(super) fn queue(&mut self, request: MetadataRequest, now: Instant) {
-        let MetadataRequest { op, scope, principal, relay, deadline, reply_sender } = request;
+        let MetadataRequest { op, scope, principal, relay, precondition, deadline, reply_sender } = request;
         let size = op.encoded_len()
             + principal.as_ref().map_or(0, |principal| principal.encoded_len())
-            + relay.as_ref().map_or(0, v1::Relay::encoded_len);
+            + relay.as_ref().map_or(0, v1::Relay::encoded_len)
+            + precondition.as_ref().and_then(SharedPrecondition::get).map_or(0, |wire| wire.encoded_len());
         let pending = PendingOperation {
             op,
             size,
             scope,
             principal,
             relay,
+            precondition,
             deadline,
             queued_at: now,
             reply_sender,
@@ -236,7 +240,14 @@ impl OperationTracker {
             self.open_session_tag = Some(tag);
             self.session = SessionState::Opening;
             let open = v1::OpenSession { client: describe() };
-            ops.push(v1::Op { tag, sequence: 0, principal: None, kind: Some(Op::OpenSession(open)), relay: None });
+            ops.push(v1::Op {
+                tag,
+                sequence: 0,
+                principal: None,
+                kind: Some(Op::OpenSession(open)),
+                relay: None,
+                precondition: None,
+            });
         }
         while ops.len() < BATCH_OPS && bytes < BATCH_BYTES {
             // Send a large operation in its own batch: an oversized message would break the stream for all operations.
@@ -286,7 +297,15 @@ impl OperationTracker {
         pending.applied = self.latest_index.get();
         let tag = self.allocate_tag();
         let principal = pending.principal.as_deref().cloned();
-        let op = v1::Op { tag, sequence, principal, relay: pending.relay.clone(), kind: Some(pending.op.clone()) };
+        let precondition = pending.precondition.as_ref().and_then(SharedPrecondition::get);
+        let op = v1::Op {
+            tag,
+            sequence,
+            principal,
+            relay: pending.relay.clone(),
+            kind: Some(pending.op.clone()),
+            precondition,
+        };
         self.sent.insert(tag, pending);
         Some(op)
     }
@@ -301,7 +320,14 @@ impl OperationTracker {
         self.session()?;
         let tag = self.allocate_tag();
         self.keep_alive_tag = Some(tag);
-        Some(v1::Op { tag, sequence: 0, principal: None, kind: Some(Op::KeepAlive(v1::KeepAlive {})), relay: None })
+        Some(v1::Op {
+            tag,
+            sequence: 0,
+            principal: None,
+            kind: Some(Op::KeepAlive(v1::KeepAlive {})),
+            relay: None,
+            precondition: None,
+        })
     }
 
     /// Applies one reply.
@@ -538,6 +564,8 @@ impl OperationTracker {
 fn session_loss_fault(pending: &PendingOperation) -> Fault {
     let fault = match pending.scope {
         Scope::Lease(_) | Scope::CloseSession | Scope::Wait => Fault::SessionLost,
+        // The blocks have ended with the session. An unknown outcome would make a writer doubt a commit that it has not sent.
+        Scope::Update if matches!(pending.op, Op::AllocateBlocks(_)) => Fault::SessionLost,
         // It may have been applied before the session ended.
         Scope::Read | Scope::Update => Fault::OutcomeUnknown,
     };

@@ -162,6 +162,7 @@ impl LeaderContext {
                 principal: None,
                 relay: None,
                 encryption: cipher.map(RequestEncryption::Cipher),
+                precondition: None,
             })
             .collect();
         self.raft.propose(requests, Box::new(move |result| drop(sender.send(result))));

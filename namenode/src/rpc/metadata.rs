@@ -370,7 +370,8 @@ impl ClientStream {
                 // This command gets its own entry.
                 Command::CommitDeferred(_) => ENTRY_BYTES,
                 command => wire::size(command).unwrap_or(0),
-            } + request.principal.as_ref().map_or(0, |principal| 5 * principal.groups.len());
+            } + request.principal.as_ref().map_or(0, |principal| 5 * principal.groups.len())
+                + request.precondition.as_ref().map_or(0, |precondition| precondition.size());
             if chunk.0.len() >= ENTRY_REQUESTS || bytes + size > ENTRY_BYTES {
                 self.propose_chunk(std::mem::take(&mut chunk));
                 bytes = 0;

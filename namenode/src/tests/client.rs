@@ -103,7 +103,14 @@ impl StreamTestClient {
     /// Reads on behalf of a user other than the stream's principal.
     pub(crate) async fn read_as(&mut self, principal: v1::Principal, kind: Kind) -> ReplyResult {
         self.tag += 1;
-        let op = v1::Op { tag: self.tag, sequence: 0, principal: Some(principal), kind: Some(kind), relay: None };
+        let op = v1::Op {
+            tag: self.tag,
+            sequence: 0,
+            principal: Some(principal),
+            kind: Some(kind),
+            relay: None,
+            precondition: None,
+        };
         self.ops.send(v1::OpBatch { hello: None, ops: vec![op] }).await.expect("the stream is open");
         self.wait_for_reply(self.tag).await.expect("the stream stays open")
     }
@@ -122,7 +129,14 @@ impl StreamTestClient {
         kind: Kind,
     ) -> ReplyResult {
         self.tag += 1;
-        let op = v1::Op { tag: self.tag, sequence, principal: Some(principal), kind: Some(kind), relay: Some(relay) };
+        let op = v1::Op {
+            tag: self.tag,
+            sequence,
+            principal: Some(principal),
+            kind: Some(kind),
+            relay: Some(relay),
+            precondition: None,
+        };
         self.ops.send(v1::OpBatch { hello: None, ops: vec![op] }).await.expect("the stream is open");
         self.wait_for_reply(self.tag).await.expect("the stream stays open")
     }
@@ -130,7 +144,7 @@ impl StreamTestClient {
     /// Sends an operation without waiting, and returns its tag.
     pub(crate) async fn send(&mut self, sequence: u64, kind: Kind) -> u64 {
         self.tag += 1;
-        let op = v1::Op { tag: self.tag, sequence, principal: None, kind: Some(kind), relay: None };
+        let op = v1::Op { tag: self.tag, sequence, principal: None, kind: Some(kind), relay: None, precondition: None };
         self.ops.send(v1::OpBatch { hello: None, ops: vec![op] }).await.expect("the stream is open");
         self.tag
     }
@@ -142,7 +156,14 @@ impl StreamTestClient {
 
     /// Sends queries in one batch, and returns their replies in order.
     pub(crate) async fn read_all(&mut self, kinds: Vec<Kind>) -> Vec<ReplyResult> {
-        let op = |(tag, kind)| v1::Op { tag, sequence: 0, principal: None, kind: Some(kind), relay: None };
+        let op = |(tag, kind)| v1::Op {
+            tag,
+            sequence: 0,
+            principal: None,
+            kind: Some(kind),
+            relay: None,
+            precondition: None,
+        };
         let ops: Vec<v1::Op> = (self.tag + 1..).zip(kinds).map(op).collect();
         let count = ops.len();
         self.tag += count as u64;

@@ -305,6 +305,9 @@ pub(crate) struct FileBody {
     /// The key that encrypts new content. Older blocks may have another one, or none. Needs level 4.
     #[n(12)]
     pub(crate) key: Option<KeyId>,
+    /// The `ctime` that the last change of the content has set, or `None` if there was none since the creation or level 5.
+    #[n(13)]
+    pub(crate) changed_at: Option<Timestamp>,
 }
 
 impl FileBody {

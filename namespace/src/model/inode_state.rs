@@ -34,6 +34,7 @@ fn of_file(file: &FileBody) -> impl PartialEq + '_ {
         key,
         writing: _,
         holes: _,
+        changed_at: _,
     } = file;
     let inline = match data {
         FileData::Inline { content, segments, next_block: _ } => Some((content, segments)),

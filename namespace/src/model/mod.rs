@@ -39,6 +39,7 @@ pub(crate) mod outcome;
 pub mod overlay;
 pub(crate) mod path;
 pub mod policy;
+pub(crate) mod precondition;
 pub(crate) mod principal;
 pub(crate) mod publication;
 pub(crate) mod relay;

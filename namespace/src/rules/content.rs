@@ -40,6 +40,8 @@ pub(crate) struct ContentEditor {
     old_length: u64,
     /// Whether the change keeps the existing bytes, if its offset does not show that.
     keeps_bytes: Option<bool>,
+    /// Whether the change only moves inline content to a block.
+    is_conversion: bool,
 }
 
 impl ContentEditor {
@@ -100,6 +102,7 @@ impl ContentEditor {
             accounted_usage: UsageChange::file(file),
             old_length: file.length.get(),
             keeps_bytes: None,
+            is_conversion: false,
             home,
             row,
         })
@@ -150,6 +153,7 @@ impl ContentEditor {
         let is_encrypted = self.file()?.key.is_some();
         let is_verified = verified == Some(self.revision()?);
         self.keeps_bytes = Some(true);
+        self.is_conversion = true;
         let inode = self.row.inode;
         match &self.file()?.data {
             FileData::Inline { content, .. } if is_verified || (!is_encrypted && content == expected) => Ok(()),
@@ -248,6 +252,10 @@ impl ContentEditor {
         let now = txn.now;
         let file = self.row.require_file_mut()?;
         file.changes += 1;
+        // A conversion to blocks precedes the commit that needs it, and must not fail the precondition of that commit.
+        if !self.is_conversion || file.length.get() != self.old_length {
+            file.changed_at = file.changed_at.max(txn.content_time());
+        }
         if txn.level() >= FileBody::COUNTS_REWRITES && !self.keeps_bytes.unwrap_or(offset >= self.old_length) {
             *file.rewrites.get_or_insert(0) += 1;
         }

@@ -41,6 +41,7 @@ pub(crate) mod names;
 pub(crate) mod open_for_writing;
 pub(crate) mod outcomes;
 pub(crate) mod pending;
+pub(crate) mod precondition;
 pub(crate) mod privileges;
 pub(crate) mod protection;
 pub(crate) mod quota;

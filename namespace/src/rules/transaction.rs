@@ -8,6 +8,7 @@ use types::{BlockId, ByteSize, ClusterLevel, GenStamp, InodeId, SessionId, Stora
 use crate::model::codec::{self, EMPTY};
 use crate::model::feed::ObjectChange;
 use crate::model::limits::FIRST_DATANODE;
+use crate::model::precondition::Precondition;
 use crate::model::{
     Applied, BlockLocation, BlockRow, DeletedReplica, DirectoryRow, Effect, Error, InodeRow, LeaseGrant, LeaseRow,
     LinkRow, Outcome, Overlay, Principal, RemovalRow, Reply, RowWrite, Rows, SystemRow, UsageChange, View, ViewError,
@@ -221,6 +222,11 @@ impl<'a> Transaction<'a> {
         let is_numbered = writer.is_some() && self.level() >= LeaseGrant::SINCE;
         let grant = is_numbered.then(|| LeaseGrant { number: self.next_inode().get(), start });
         Ok(LeaseRow { writer, grant, ..LeaseRow::new(session) })
+    }
+
+    /// Returns the `changed_at` of a file whose content this command changes.
+    pub(crate) fn content_time(&self) -> Option<Timestamp> {
+        (self.level() >= Precondition::SINCE).then_some(self.now)
     }
 
     /// Returns the initial generation of a new block.

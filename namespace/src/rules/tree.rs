@@ -433,6 +433,7 @@ pub(crate) fn new_file(txn: &mut Transaction<'_>, spec: NewFileSpec) -> Outcome<
         class: spec.layout.class,
         rewrites: None,
         key: txn.cipher.key(),
+        changed_at: None,
     };
     let ownership = txn.caller.ownership(spec.ownership);
     Ok(InodeRow::new(txn.next_inode(), ownership, txn.now, InodeBody::File(file)))

@@ -386,6 +386,7 @@ impl FileUnderLease {
         if new_length != file.length {
             file.length = new_length;
             file.changes += 1;
+            file.changed_at = txn.content_time();
             file.mtime = txn.now;
             file.ctime = txn.now;
         }

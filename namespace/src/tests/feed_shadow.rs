@@ -26,7 +26,15 @@ pub(super) fn check(state: &MemoryView, request: &Request) {
         return;
     }
     let command = EnableFeed { place: at("/"), max_age_nanos: None, max_bytes: None }.into();
-    let enable = Request { time: request.time, origin: None, command, principal: None, relay: None, encryption: None };
+    let enable = Request {
+        time: request.time,
+        origin: None,
+        command,
+        principal: None,
+        relay: None,
+        encryption: None,
+        precondition: None,
+    };
     let mut shadow = Overlay::new(state);
     shadow.absorb(apply(state, &enable).expect("a readable state").writes);
     let mut replica = FeedReplica::new(&shadow, at("/"), None, FeedStart::Now);

@@ -27,6 +27,7 @@ fn submit(operations: &mut OperationTracker, scope: Scope, seconds: u64) -> Repl
             scope,
             principal: None,
             relay: None,
+            precondition: None,
             deadline: now + Duration::from_secs(seconds),
             reply_sender,
         },

@@ -37,8 +37,15 @@ impl ThreeMemberGroup {
 
     /// Commits a command, and returns the number of messages.
     fn commit(&mut self, origin: Option<CommandOrigin>, command: Command) -> usize {
-        let request =
-            Request { time: Timestamp::from_nanos(1), origin, command, principal: None, relay: None, encryption: None };
+        let request = Request {
+            time: Timestamp::from_nanos(1),
+            origin,
+            command,
+            principal: None,
+            relay: None,
+            encryption: None,
+            precondition: None,
+        };
         self.0[0].core.submit(Proposal { requests: vec![request], ticket: 1 });
         self.deliver_all()
     }

@@ -76,7 +76,15 @@ impl Fixture {
         let rows = u64::try_from(self.state.rows().len()).expect("the count fits");
         let sequence = Sequence::new(rows * 1000 + 1);
         let origin = session.map(|session| CommandOrigin { session, sequence });
-        self.run(&Request { time: Timestamp::EPOCH, origin, command, principal: None, relay: None, encryption: None })
+        self.run(&Request {
+            time: Timestamp::EPOCH,
+            origin,
+            command,
+            principal: None,
+            relay: None,
+            encryption: None,
+            precondition: None,
+        })
     }
 
     fn run(&mut self, request: &Request) -> Result<Reply, namespace::Error> {
@@ -107,6 +115,7 @@ impl Fixture {
             principal: None,
             relay: None,
             encryption: None,
+            precondition: None,
         };
         let sender = self.completions.0.clone();
         let on_complete = Box::new(move |outcome| {

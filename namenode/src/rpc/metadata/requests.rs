@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use namespace::command::{
     AddBlock, AllocateBlocks, Append, CloseSession, Command, CommandOrigin, Create, DeferredCommand, Delegate,
-    NextGeneration, ObservedLeaseHolder, OpenJournal, OpenSession, PathCheck, PathRef, Principal, RecoverLease,
-    Request,
+    NextGeneration, ObservedLeaseHolder, OpenJournal, OpenSession, PathCheck, PathRef, Precondition, Principal,
+    RecoverLease, Request,
 };
 use namespace::directory_policy::{self, DirectoryPolicy};
 use namespace::lock::{LockKind, LockOwner, LockRequest};
@@ -43,6 +43,14 @@ struct RequestBatch {
     lock_wait_count: usize,
     /// Whether the cluster is in safe mode.
     safe_mode: bool,
+}
+
+/// The parts of an operation that apply only to updates.
+struct UpdateTerms {
+    sequence: u64,
+    relay: Option<v1::Relay>,
+    key_options: Option<KeyOptions>,
+    precondition: Option<Box<Precondition>>,
 }
 
 impl ClientStream {
@@ -96,7 +104,10 @@ impl ClientStream {
                 if class.is_some() && self.service.state.progress.level.get() < class::SINCE {
                     return Err(refusal_with(Code::NotSupported, NOT_FINALIZED));
                 }
-                self.dispatch(tag, (op.sequence, op.relay, key_options?), request, principal, &mut batch)
+                let precondition = op.precondition.map(|wire| wire::precondition(*wire).map(Box::new)).transpose()?;
+                let terms =
+                    UpdateTerms { sequence: op.sequence, relay: op.relay, key_options: key_options?, precondition };
+                self.dispatch(tag, terms, request, principal, &mut batch)
             });
             if let Err(RequestRefusal { class, message }) = result {
                 let result = Some(v1::reply::Result::Error(proto::error(class, message)));
@@ -231,7 +242,7 @@ impl ClientStream {
     fn dispatch(
         &self,
         tag: u64,
-        (sequence, relay, key_options): (u64, Option<v1::Relay>, Option<KeyOptions>),
+        UpdateTerms { sequence, relay, key_options, precondition }: UpdateTerms,
         op: DecodedOp,
         principal: Option<Arc<Principal>>,
         batch: &mut RequestBatch,
@@ -280,7 +291,15 @@ impl ClientStream {
                 let command = Command::OpenSession(OpenSession { client, owner: self.session_owner() });
                 batch.updates.push((
                     tag,
-                    Request { time, origin: None, command, principal: None, relay: None, encryption: None },
+                    Request {
+                        time,
+                        origin: None,
+                        command,
+                        principal: None,
+                        relay: None,
+                        encryption: None,
+                        precondition: None,
+                    },
                 ));
             }
             ClientRequest::CloseSession => {
@@ -289,7 +308,15 @@ impl ClientStream {
                 let command = Command::CloseSession(CloseSession { session });
                 batch.updates.push((
                     tag,
-                    Request { time, origin: None, command, principal: None, relay: None, encryption: None },
+                    Request {
+                        time,
+                        origin: None,
+                        command,
+                        principal: None,
+                        relay: None,
+                        encryption: None,
+                        precondition: None,
+                    },
                 ));
             }
             ClientRequest::Command(mut command, targets) => {
@@ -354,6 +381,8 @@ impl ClientStream {
                     principal: Some(principal),
                     relay,
                     encryption: None,
+                    // Below its level it is ignored, as by older leaders, so that the operation keeps working during an upgrade.
+                    precondition: precondition.filter(|_| level >= Precondition::SINCE),
                 };
                 match key_options.map_or(Ok(()), |options| self.encrypt(&mut request, &options)) {
                     Ok(()) => batch.updates.push((tag, request)),
@@ -394,6 +423,7 @@ impl ClientStream {
             principal,
             relay: None,
             encryption: None,
+            precondition: None,
         };
         let completion_tx = self.channel.completion_tx.clone();
         let progress = self.service.state.progress.clone();

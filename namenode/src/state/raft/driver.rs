@@ -248,6 +248,7 @@ impl RaftDriver {
             principal: None,
             relay: None,
             encryption: None,
+            precondition: None,
         });
         info!(%cluster, "formatting the namespace");
         self.core.submit(Proposal { requests: requests.collect(), ticket: Box::new(|_| {}) });

@@ -102,6 +102,7 @@ impl RaftFixture {
             principal: None,
             relay: None,
             encryption: None,
+            precondition: None,
         };
         self.raft.handle().propose(vec![request; commands], Box::new(move |result| drop(sender.send(result))));
         receiver.recv_timeout(TIMEOUT).expect("the proposal completes")
@@ -142,6 +143,7 @@ fn single_member_leads_and_serves() {
             principal: None,
             relay: None,
             encryption: None,
+            precondition: None,
         };
         member.raft.handle().propose(
             vec![request],

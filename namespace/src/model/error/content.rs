@@ -29,6 +29,8 @@ subject! {
         remedy ("write it again");
     ExtentsReplaced = 82 { 0 inode: InodeId } => Code::SourceChanged,
         ("most of the data to compact in {inode} has been overwritten"), remedy ("plan the compaction again");
+    ChangedMeanwhile = 500 { 0 place: String } => Code::PreconditionFailed, of place,
+        ("was changed by another client"), remedy ("check it, and repeat the change if it still applies");
     BadJoin = 83 { 0 inode: InodeId, 1 limit: u32 } => Code::InvalidArgument,
         ("invalid extents to compact in {inode}: specify 1 to {limit}, in order, that fill the block");
 }

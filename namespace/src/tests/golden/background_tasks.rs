@@ -18,6 +18,7 @@ fn paused_tasks_keep_their_bytes() {
         principal: None,
         relay: None,
         encryption: None,
+        precondition: None,
     };
     let batch = LogEntryBatch { requests: BackgroundTask::ALL.map(pause).map(request).into() };
     assert_eq!(LogEntryBatch::decode(&batch.encode()), Ok(batch.clone()));

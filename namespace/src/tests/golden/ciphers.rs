@@ -27,8 +27,15 @@ fn encoded(value: impl minicbor::Encode<()>) -> String {
 #[test]
 fn encrypted_requests_keep_their_bytes() {
     let command = SetDirectoryKey { place: at("/d"), name: Some("k".to_owned()) }.into();
-    let request =
-        Request { time: TIME, origin: None, command, principal: None, relay: None, encryption: Some(CIPHER.into()) };
+    let request = Request {
+        time: TIME,
+        origin: None,
+        command,
+        principal: None,
+        relay: None,
+        encryption: Some(CIPHER.into()),
+        precondition: None,
+    };
     assert_eq!(
         [encoded(request), encoded(RequestEncryption::Withheld), encoded(Command::from(set_file_key()))],
         ["8605f6821901a9828201422f64616bf6f6820081CIPHER", "820180", "821901aa8582090405CIPHER41638182416e4176"]

@@ -103,6 +103,7 @@ fn rows_with_classes_keep_their_bytes() {
         data: FileData::Blocks { next_block: 0, extents: 0 },
         changes: 0,
         rewrites: None,
+        changed_at: None,
         holes: None,
         spread: None,
         class: CLASS,

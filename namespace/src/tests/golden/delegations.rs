@@ -26,7 +26,15 @@ fn delegations_keep_their_bytes() {
     ];
     let batch = LogEntryBatch {
         requests: commands
-            .map(|command| Request { time, origin: None, command, principal: None, relay: None, encryption: None })
+            .map(|command| Request {
+                time,
+                origin: None,
+                command,
+                principal: None,
+                relay: None,
+                encryption: None,
+                precondition: None,
+            })
             .into(),
     };
     assert_eq!(LogEntryBatch::decode(&batch.encode()), Ok(batch.clone()));

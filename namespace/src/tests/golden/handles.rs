@@ -34,6 +34,7 @@ fn handles_keep_their_bytes() {
         class: None,
         rewrites: Some(5),
         key: None,
+        changed_at: None,
     };
     let found = [
         codec::encode(&Relay { writer: Some("w".to_owned()), call: None, grant: Some((inode, 8)), conventions: None }),

@@ -40,6 +40,7 @@ fn identities_keep_their_bytes() {
         principal: None,
         relay: None,
         encryption: None,
+        precondition: None,
     };
     let batch = LogEntryBatch { requests: commands.map(request).into() };
     assert_eq!(LogEntryBatch::decode(&batch.encode()), Ok(batch.clone()));

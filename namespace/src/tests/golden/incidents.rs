@@ -24,6 +24,7 @@ fn incidents_keep_their_bytes() {
                 principal: None,
                 relay: None,
                 encryption: None,
+                precondition: None,
             })
             .into(),
     };

@@ -17,7 +17,15 @@ fn maintenance_records_keep_their_bytes() {
         [RecordBackup { completed: Some(completed) }.into(), DrainVolume { storage, drain: true }.into()];
     let batch = LogEntryBatch {
         requests: commands
-            .map(|command| Request { time, origin: None, command, principal: None, relay: None, encryption: None })
+            .map(|command| Request {
+                time,
+                origin: None,
+                command,
+                principal: None,
+                relay: None,
+                encryption: None,
+                precondition: None,
+            })
             .into(),
     };
     assert_eq!(LogEntryBatch::decode(&batch.encode()), Ok(batch.clone()));

@@ -16,8 +16,15 @@ fn relays_keep_their_bytes() {
         ExpireCalls { after: vec![b'@'], limit: 3 }.into(),
         RecordCall { call, until: time, value: None }.into(),
     ];
-    let mut requests =
-        commands.map(|command| Request { time, origin: None, command, principal: None, relay: None, encryption: None });
+    let mut requests = commands.map(|command| Request {
+        time,
+        origin: None,
+        command,
+        principal: None,
+        relay: None,
+        encryption: None,
+        precondition: None,
+    });
     requests[0].relay = Some(Relay { writer: Some("w".to_owned()), call: Some(call), grant: None, conventions: None });
     let batch = LogEntryBatch { requests: requests.into() };
     assert_eq!(LogEntryBatch::decode(&batch.encode()), Ok(batch.clone()));

@@ -241,5 +241,13 @@ impl Simulation {
 }
 
 fn request(origin: Option<CommandOrigin>, command: Command) -> Box<Request> {
-    Box::new(Request { time: Timestamp::EPOCH, origin, command, principal: None, relay: None, encryption: None })
+    Box::new(Request {
+        time: Timestamp::EPOCH,
+        origin,
+        command,
+        principal: None,
+        relay: None,
+        encryption: None,
+        precondition: None,
+    })
 }

@@ -177,7 +177,8 @@ impl Simulation {
     /// Proposes a command of the leader itself, for which no client waits.
     pub(super) fn propose(&mut self, member: u64, command: Command) {
         let time = self.members[member as usize - 1].wall_clock(self.now);
-        let request = Request { time, origin: None, command, principal: None, relay: None, encryption: None };
+        let request =
+            Request { time, origin: None, command, principal: None, relay: None, encryption: None, precondition: None };
         let ticket = SimCall { client: None, token: 0, origin: None };
         self.member(member).running().core.submit(Proposal { requests: vec![request], ticket });
     }

@@ -153,8 +153,15 @@ mod tests {
     #[test]
     fn partial_pass_finds_same_runs_as_full_pass() {
         let command = Format { cluster: ClusterId::from_bytes([1; 16]), owner: None }.into();
-        let format =
-            Request { time: Timestamp::EPOCH, origin: None, command, principal: None, relay: None, encryption: None };
+        let format = Request {
+            time: Timestamp::EPOCH,
+            origin: None,
+            command,
+            principal: None,
+            relay: None,
+            encryption: None,
+            precondition: None,
+        };
         let mut state = MemoryView::new();
         state.store(namespace::apply(&state, &format).expect("readable").writes);
         let mut generator = SyntheticState::new(state.clone(), ByteSize::kib(4));
