@@ -110,29 +110,32 @@ impl Call {
         if !for_default.is_empty() && !file.is_directory() && operation != AclEdit::Remove {
             return Err(ExceptionClass::Acl.with("Invalid ACL: only directories may have a default ACL"));
         }
-        let new_access =
-            if for_access.is_empty() { None } else { edit(entries_of(&access), operation, &for_access, None)? };
-        let fallback = Some(new_access.as_ref().unwrap_or(&access));
-        let new_default = (!for_default.is_empty() && file.is_directory())
-            .then(|| edit(default.as_ref().map(entries_of).unwrap_or_default(), operation, &for_default, fallback))
-            .transpose()?;
-        self.store_lists(&request.path, &file, new_access, new_default).await
+        let edit_access = |old: &Acl| -> Result<Acl> {
+            let new = if for_access.is_empty() { None } else { edit(entries_of(old), operation, &for_access, None)? };
+            Ok(new.unwrap_or_else(|| old.clone()))
+        };
+        let fallback = edit_access(&access)?;
+        let edit_default =
+            |old: Option<&Acl>| edit(old.map(entries_of).unwrap_or_default(), operation, &for_default, Some(&fallback));
+        let changes_default = !for_default.is_empty() && file.is_directory();
+        if changes_default {
+            // An invalid default list must fail the call before the access list changes.
+            edit_default(default.as_ref())?;
+        }
+        let client = self.client_without_id();
+        let with_path = |error: client::Error| error.about(&request.path);
+        if !for_access.is_empty() {
+            client.update_acl(file.inode, access, edit_access).await.map_err(with_path)??;
+        }
+        if changes_default {
+            client.update_default_acl(file.inode, default, edit_default).await.map_err(with_path)??;
+        }
+        Ok(Empty {})
     }
 
-    /// Stores the lists that have changed.
-    async fn store_lists(
-        &self,
-        path: &str,
-        file: &Attributes,
-        access: Option<Acl>,
-        default: Option<Option<Acl>>,
-    ) -> Result<Empty> {
-        let client = self.client_without_id();
-        if let Some(access) = access {
-            client.set_acl(file.inode, &access).await.map_err(|error| error.about(path))?;
-        }
-        if let Some(default) = default.filter(|default| default.is_some() || file.default_acl) {
-            client.set_default_acl(file.inode, default.as_ref()).await.map_err(|error| error.about(path))?;
+    async fn remove_default_list(&self, path: &str, file: &Attributes) -> Result<Empty> {
+        if file.default_acl {
+            self.client_without_id().set_default_acl(file.inode, None).await.map_err(|error| error.about(path))?;
         }
         Ok(Empty {})
     }
@@ -151,13 +154,19 @@ impl Call {
 
     pub(crate) async fn remove_default_acl(&self, request: PathRequest) -> Result<Empty> {
         let file = self.client().stat(place(&request.path)?).await?;
-        self.store_lists(&request.path, &file, None, Some(None)).await
+        self.remove_default_list(&request.path, &file).await
     }
 
     pub(crate) async fn remove_acl(&self, request: PathRequest) -> Result<Empty> {
         let (file, access, _) = self.lists(place(&request.path)?).await?;
-        let minimal = Acl::of_mode(access.owner().bits() << 6 | access.group().bits() << 3 | access.others().bits());
-        self.store_lists(&request.path, &file, Some(minimal), Some(None)).await
+        let minimal = |old: &Acl| -> Result<Acl> {
+            Ok(Acl::of_mode(old.owner().bits() << 6 | old.group().bits() << 3 | old.others().bits()))
+        };
+        self.client_without_id()
+            .update_acl(file.inode, access, minimal)
+            .await
+            .map_err(|error| error.about(&request.path))??;
+        self.remove_default_list(&request.path, &file).await
     }
 
     /// Converts an access list and a default list to the entries of HDFS.

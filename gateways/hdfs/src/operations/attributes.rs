@@ -54,9 +54,9 @@ impl Call {
     pub(crate) async fn set_permission(&self, request: SetPermissionRequest) -> Result<Empty> {
         // Clients of HDFS cannot see the setgid bit, by which a directory passes on its group.
         let current = self.client().stat(place(&request.path)?).await?;
-        let kept = if current.is_directory() { current.mode & !MODE_BITS } else { 0 };
-        let change = AttrChange { mode: Some(request.permission.mode & MODE_BITS | kept), ..AttrChange::default() };
-        let changed = self.client().set_attr(current.inode, change).await;
+        let kept = |file: &Attributes| if file.is_directory() { file.mode & !MODE_BITS } else { 0 };
+        let changed =
+            self.client().update_mode(current, |file| Some(request.permission.mode & MODE_BITS | kept(file))).await;
         Ok(changed.map(|_| Empty {}).map_err(|error| error.about(&request.path))?)
     }
 
@@ -126,12 +126,15 @@ impl Call {
         if !directory.is_directory() {
             return Err(ExceptionClass::NotDirectory.with(&request.path));
         }
-        let Quota { raw_bytes, inodes } = directory.quota.unwrap_or_default();
-        let quota = Quota {
-            raw_bytes: quota_limit(request.space_quota, raw_bytes, 0)?,
-            inodes: quota_limit(request.quota, inodes, 1)?,
+        let edit = |Quota { raw_bytes, inodes }| -> Result<Quota> {
+            Ok(Quota {
+                raw_bytes: quota_limit(request.space_quota, raw_bytes, 0)?,
+                inodes: quota_limit(request.quota, inodes, 1)?,
+            })
         };
-        let changed = self.client().set_quota(directory.inode, quota).await;
+        // Whether the request is valid does not depend on the old quota.
+        edit(Quota::default())?;
+        let changed = self.client().update_quota(directory, |old| edit(old).ok()).await;
         Ok(changed.map(|_| Empty {}).map_err(|error| error.about(&request.path))?)
     }
 }

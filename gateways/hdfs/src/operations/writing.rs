@@ -282,7 +282,7 @@ impl Call {
         }
         self.relay.check_no_writer_handle(&file).await.map_err(|error| error.about(&request.path))?;
         self.client()
-            .truncate(file.inode, length, ContentOptions::default())
+            .shrink(file.inode, length, ContentOptions::default())
             .await
             .map_err(|error| error.about(&request.path))?;
         Ok(BoolResponse { result: true })
