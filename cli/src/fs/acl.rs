@@ -146,28 +146,27 @@ async fn set_one(
         return Err(CliError::Failed(format!("{}: only a directory has a default list", entry.path)));
     }
     let invalid_acl = |reason| CliError::Failed(format!("{}: invalid access control list: {reason}", entry.path));
-    let original_acl = client.acl(place).await.map_err(with_path)?;
-    let mut acl = original_acl.clone();
-    if args.remove_all {
-        acl = base_entries(&acl).build().map_err(invalid_acl)?;
-    }
-    acl = spec::apply_edits(acl.into_entries(), &access.0, &access.1, is_directory).map_err(invalid_acl)?;
-    if acl != original_acl {
-        client.set_acl(place, &acl).await.map_err(with_path)?;
+    let edit = |old: &Acl| {
+        let entries = if args.remove_all { base_entries(old) } else { old.clone().into_entries() };
+        spec::apply_edits(entries, &access.0, &access.1, is_directory).map_err(invalid_acl)
+    };
+    let mut acl = client.acl(place).await.map_err(with_path)?;
+    if edit(&acl)? != acl {
+        acl = client.update_acl(attributes.inode, acl, edit).await.map_err(with_path)??;
     }
     if !is_directory {
         return Ok(());
     }
-    let existing_default = match attributes.default_acl && !(args.remove_all || args.remove_default) {
-        true => client.default_acl(place).await.map_err(with_path)?,
-        false => None,
-    };
+    let keeps_default = !(args.remove_all || args.remove_default);
     if changes_default {
-        // A new default ACL takes its base entries from the access ACL.
-        let entries = existing_default.map_or_else(|| base_entries(&acl), Acl::into_entries);
-        let list = spec::apply_edits(entries, &default.0, &default.1, true).map_err(invalid_acl)?;
-        client.set_default_acl(place, Some(&list)).await.map_err(with_path)?;
-    } else if attributes.default_acl && existing_default.is_none() {
+        let edit = |old: Option<&Acl>| {
+            // A new default ACL takes its base entries from the access ACL.
+            let entries = old.filter(|_| keeps_default).cloned().map_or_else(|| base_entries(&acl), Acl::into_entries);
+            spec::apply_edits(entries, &default.0, &default.1, true).map(Some).map_err(invalid_acl)
+        };
+        let old = if attributes.default_acl { client.default_acl(place).await.map_err(with_path)? } else { None };
+        client.update_default_acl(attributes.inode, old, edit).await.map_err(with_path)??;
+    } else if attributes.default_acl && !keeps_default {
         client.set_default_acl(place, None).await.map_err(with_path)?;
     }
     Ok(())

@@ -1,6 +1,6 @@
 //! `ashlar fs chmod`: changes permission bits.
 
-use client::{AttrChange, Client};
+use client::{Attributes, Client};
 
 use crate::base::exit::CliError;
 use crate::base::failures::FailureTracker;
@@ -25,9 +25,8 @@ pub(crate) async fn run(client: &Client, args: ChmodArgs) -> Result<(), CliError
     let mut failures = FailureTracker::default();
     let found = remote::expand_all(client, &args.paths, &mut failures).await?;
     let change = async |visited: &walk::VisitedEntry| {
-        let mode = args.mode.apply(visited.attributes.mode, visited.attributes.is_directory(), umask());
-        let change = AttrChange { mode: Some(mode), ..AttrChange::default() };
-        client.set_attr(&visited.place, change).await.map_err(|error| error.about(&visited.path))?;
+        let edit = |file: &Attributes| Some(args.mode.apply(file.mode, file.is_directory(), umask()));
+        client.update_mode(visited.attributes.clone(), edit).await.map_err(|error| error.about(&visited.path))?;
         Ok(())
     };
     walk::for_each_entry(client, found, args.recursive, &mut failures, change).await?;

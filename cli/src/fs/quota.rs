@@ -97,18 +97,21 @@ async fn apply_flags(
     if args.space.is_none() && args.inodes.is_none() {
         return Ok(QuotaRow::new(&path, &attributes));
     }
-    let mut quota: Quota = attributes.quota.unwrap_or_default();
-    match args.space {
-        Some(QuotaLimitArg::Limit(size)) => quota.raw_bytes = Some(size.get()),
-        Some(QuotaLimitArg::None) => quota.raw_bytes = None,
-        None => {}
-    }
-    match args.inodes {
-        Some(QuotaLimitArg::Limit(inodes)) => quota.inodes = Some(inodes),
-        Some(QuotaLimitArg::None) => quota.inodes = None,
-        None => {}
-    }
-    Ok(QuotaRow::new(&path, &client.set_quota(&path, quota).await?))
+    let edit = |mut quota: Quota| {
+        match args.space {
+            Some(QuotaLimitArg::Limit(size)) => quota.raw_bytes = Some(size.get()),
+            Some(QuotaLimitArg::None) => quota.raw_bytes = None,
+            None => {}
+        }
+        match args.inodes {
+            Some(QuotaLimitArg::Limit(inodes)) => quota.inodes = Some(inodes),
+            Some(QuotaLimitArg::None) => quota.inodes = None,
+            None => {}
+        }
+        Some(quota)
+    };
+    let changed = client.update_quota(attributes, edit).await.map_err(|error| error.about(&path))?;
+    Ok(QuotaRow::new(&path, &changed))
 }
 
 /// Builds the table. The header is optional, because scripts expect only data rows.

@@ -4,7 +4,7 @@
 //! the cluster cannot apply the rule that depends on the user: setgid without execute permission for the group is
 //! cleared only by users outside that group.
 
-use client::{AttrChange, Attributes, Client, User};
+use client::{Attributes, Client, User};
 use types::InodeId;
 
 use crate::model::errno::FuseError;
@@ -29,13 +29,10 @@ impl MountedTree {
             return Ok(());
         }
         let _change_guard = self.files.coherence.mark_changing(inode);
-        // The cached mode could undo a chmod(2) on another machine.
-        let mut attributes = self.files.client.lstat(inode).await?;
-        if is_foreign(&attributes) {
-            let change = AttrChange { mode: Some(attributes.mode & !libc::S_ISGID), ..AttrChange::default() };
-            attributes = self.files.client.set_attr(inode, change).await?;
-        }
-        file.update_attributes(attributes);
+        // Below cluster level 5, the cached mode could undo a chmod(2) on another machine.
+        let current = self.files.client.lstat(inode).await?;
+        let without_setgid = |file: &Attributes| is_foreign(file).then_some(file.mode & !libc::S_ISGID);
+        file.update_attributes(self.files.client.update_mode(current, without_setgid).await?);
         self.files.coherence.invalidate_kernel_attributes([inode]);
         Ok(())
     }

@@ -189,10 +189,8 @@ impl VolumeStore {
     async fn raise_quota(&self, directory: &Path, capacity: u64, default_replication: u8) -> Result<(), Status> {
         let policy = self.client.directory_policy(directory).await.map_err(to_status)?;
         let replicas = policy.replication.map_or(default_replication, |(count, _)| count);
-        let current = self.client.stat(directory).await.map_err(to_status)?.quota;
-        if let Some(quota) = raised_quota(current.unwrap_or_default(), capacity, replicas) {
-            self.client.set_quota(directory, quota).await.map_err(to_status)?;
-        }
+        let current = self.client.stat(directory).await.map_err(to_status)?;
+        self.client.update_quota(current, |old| raised_quota(old, capacity, replicas)).await.map_err(to_status)?;
         Ok(())
     }
 
