@@ -99,18 +99,18 @@ class WriteHandle:
         yield from self.send()
         yield self._writer.sync()
 
-    def close(self) -> Steps:
+    def close(self, may_replace: bool = True) -> Steps:
         """Sends the rest, and completes the file unless a transaction does. If that fails, the caller discards the file."""
         if self.is_closed:
             return
         yield from self.send()
         self.is_closed = True
         if self.autocommit:
-            yield from self.commit()
+            yield from self.commit(may_replace)
 
-    def commit(self) -> Steps:
+    def commit(self, may_replace: bool = True) -> Steps:
         _unfinished.discard(self)
-        yield self._writer.close()
+        yield self._writer.close(may_replace)
 
     def discard(self) -> Steps:
         self.is_closed = True
@@ -126,23 +126,16 @@ class WriteHandle:
                 cause = "it was not committed"
             elif self.mode != "ab" and self.is_in_block:
                 cause = "its `with` block has not ended"
-            elif self.mode == "wb" and self._would_replace():
-                cause = "only an explicit close replaces an existing file"
             else:
-                wait(self.close())
+                wait(self.close(may_replace=False))
                 return
+        except FileExistsError as error:
+            cause = "only an explicit close replaces an existing file" if self.mode == "wb" else str(error)
         except OSError as error:
             cause = str(error)
         with suppress(OSError):
             wait(self.discard())
         warnings.warn(f"{self.path} was not closed normally, and data that was written to it is discarded: {cause}", RuntimeWarning, stacklevel=1)
-
-    def _would_replace(self) -> bool:
-        try:
-            self.fs._connection.stat(self.path).wait()
-        except FileNotFoundError:
-            return False
-        return True
 
 
 def close_wrappers(file: object, seen: set[int] | None = None) -> None:

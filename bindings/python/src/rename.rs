@@ -46,7 +46,11 @@ async fn move_file(client: &Client, original: &Attributes, source: &Path, target
     if state(&client.lstat(source).await?) != state(original) {
         return Err(busy());
     }
-    Ok(client.delete(source, false).await?)
+    let (parent, name) = source.split_last().expect("a file is not the root");
+    match client.remove_unchanged(client.stat(parent).await?.inode, name.clone(), original).await {
+        Err(error) if error.code() == Code::PreconditionFailed => Err(busy()),
+        removed => Ok(removed.map_err(|error| error.about(source))?),
+    }
 }
 
 async fn move_directory(

@@ -65,10 +65,11 @@ impl Writer {
         self.operation(|mut file| async move { file.sync().await.map(|()| Some(file)) })
     }
 
-    fn close(&self) -> PyResult<Operation> {
+    #[pyo3(signature = (may_replace=true))]
+    fn close(&self, may_replace: bool) -> PyResult<Operation> {
         let destination = self.destination.get()?.clone();
-        self.operation(|file| async move {
-            let closed = file.close().await?;
+        self.operation(move |file| async move {
+            let closed = if may_replace { file.close().await? } else { file.close_without_replacing().await? };
             if let Some(destination) = destination {
                 destination.finish(&closed).await?;
             }

@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use transfer::frame::MAX_DATA;
 use transfer::message::MAX_BLOCK;
 use transfer::{Buffer, Buffers, DurabilityLevel};
-use types::{Code, Reason, SessionId};
+use types::{Reason, SessionId};
 
 use crate::blocks::cipher::WritableBlock;
 use crate::blocks::memory::MemoryShare;
@@ -281,10 +281,20 @@ impl FileWriter {
             }
             (FileWriterState::Buffered(_), None) => Err(Fault::Broken("the file has no name".to_owned())),
             (FileWriterState::Running(mut running), _) => {
-                running.close(CloseMode::File).await.and_then(ClosedFile::into_file)
+                running.close(CloseMode::File { may_replace: options.overwrite }).await.and_then(ClosedFile::into_file)
             }
         };
         closed.map_err(|fault| Error::new("close", subject, fault))
+    }
+
+    /// Like [`Self::close`], but an atomic file does not replace another one, even if it was created with `overwrite`.
+    ///
+    /// # Errors
+    ///
+    /// Also fails with [`Code::Exists`](types::Code::Exists) if the name is taken. The file is then discarded.
+    pub async fn close_without_replacing(mut self) -> Result<Attributes, Error> {
+        self.options.overwrite = false;
+        self.close().await
     }
 
     /// Completes an unnamed file and publishes it as an object.

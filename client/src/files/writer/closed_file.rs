@@ -11,7 +11,10 @@ use crate::model::wire;
 /// The form in which a closed file is published. Objects and parts have no name until then.
 #[derive(Debug)]
 pub(super) enum CloseMode {
-    File,
+    /// A file. Unless `may_replace` is set, its destination must be free, whatever it was created with.
+    File {
+        may_replace: bool,
+    },
     Object(Box<v1::Publish>),
     Part(Box<v1::PutPart>),
 }

@@ -24,7 +24,12 @@ impl FileTask {
         let closed_file = match mode {
             CloseMode::Object(publish) => self.publish(*publish, last_block).await?,
             CloseMode::Part(put) => self.put_part(*put, last_block).await?,
-            CloseMode::File => ClosedFile::File(self.complete(last_block).await?),
+            CloseMode::File { may_replace } => {
+                if let FileNaming::At(destination) = &mut self.naming {
+                    destination.overwrite &= may_replace;
+                }
+                ClosedFile::File(self.complete(last_block).await?)
+            }
         };
         self.previous = None;
         // A completed file must not be abandoned.
