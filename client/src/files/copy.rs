@@ -7,6 +7,7 @@ use bytes::Bytes;
 use proto::v1;
 use proto::v1::intended_path::Kind as IntendedPath;
 use proto::v1::op::Kind as Op;
+use proto::v1::precondition::Expected;
 use types::{Code, InodeId, Reason};
 
 use crate::boxed;
@@ -21,6 +22,7 @@ use crate::model::content_pin::ContentPin;
 use crate::model::error::{Error, Fault, protocol_fault};
 use crate::model::options::{ContentOptions, CreateOptions};
 use crate::model::place::Place;
+use crate::model::snapshot::is_in_snapshot;
 use crate::model::wire;
 
 /// The maximum number of attempts to copy a source that changes concurrently.
@@ -91,6 +93,25 @@ impl Client {
         let request = CloneRequest { offset, length, to_offset, options, is_retry: false };
         let cloned = self.clone_with_retries(from, to, request).await;
         cloned.map_err(|fault| Error::new("clone", format_args!("{from} into {to}"), fault))
+    }
+
+    /// Like [`Self::clone_range`], but the source must have the whole range.
+    ///
+    /// # Errors
+    ///
+    /// Also fails with [`Code::PreconditionFailed`] if the source is shorter. A cluster below level 5 clones what there is.
+    pub async fn clone_exact_range(
+        &self,
+        from: InodeId,
+        (offset, length): (u64, u64),
+        to: impl Into<Place>,
+        to_offset: u64,
+        options: ContentOptions,
+    ) -> Result<Attributes, Error> {
+        // A file of a snapshot never changes, and the namenodes do not know its number.
+        let checked =
+            (!is_in_snapshot(from)).then(|| self.expecting(from, Expected::MinLength(offset.saturating_add(length))));
+        checked.as_ref().unwrap_or(self).clone_range(from, (offset, length), to, to_offset, options).await
     }
 
     #[boxed]

@@ -504,7 +504,7 @@ impl FileTable {
         }
         self.locks.check(source.file.inode, from_handle.0).await?;
         let origin = self.write_origin(to_handle, clear_suid).await?;
-        target.file.clone_from(&source.file, (offset, length), to_offset, origin).await?;
-        Ok(byte_count)
+        let cloned = target.file.clone_from(&source.file, (offset, length), to_offset, origin).await?;
+        Ok(u32::try_from(cloned).expect("at most the requested bytes are cloned"))
     }
 }

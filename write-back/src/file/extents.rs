@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use client::{Attributes, Client, ContentOptions, ExtentMap};
+use types::Code;
 
 use super::BufferedFile;
 use super::admission::WriteRoute;
@@ -71,19 +72,30 @@ impl BufferedFile {
         Ok(())
     }
 
-    /// Makes this file share the blocks of `range` (offset and length) of `source`, which may be the same file.
+    /// Makes this file share the blocks of a range (offset and length) of `source`, which may be the same file. Returns the number
+    /// of bytes, which is lower if another client has truncated the source.
     pub async fn clone_from(
         self: &Arc<Self>,
         source: &Arc<Self>,
-        range: (u64, u64),
+        (start, mut length): (u64, u64),
         offset: u64,
         origin: WriteOrigin,
-    ) -> Result<(), Error> {
+    ) -> Result<u64, Error> {
         source.flush().await?;
-        let clone = |client: Client, options| async move {
-            client.clone_range(source.inode, range, self.inode, offset, options).await
-        };
-        self.flush_and_apply(origin, clone).await.map(drop)
+        while length > 0 {
+            let clone = |client: Client, options| async move {
+                client.clone_exact_range(source.inode, (start, length), self.inode, offset, options).await
+            };
+            match self.flush_and_apply(origin, clone).await {
+                Err(error) if error.has_code(Code::PreconditionFailed) => {
+                    let current = source.reader().lstat(source.inode).await?;
+                    length = length.min(current.length.get().saturating_sub(start));
+                    source.update_attributes(current);
+                }
+                cloned => return cloned.map(|_| length),
+            }
+        }
+        Ok(0)
     }
 
     /// Returns one page of at most `limit` ranges that hold data, from `offset` on.
