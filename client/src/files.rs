@@ -5,6 +5,7 @@ pub(crate) mod ancestors;
 pub(crate) mod checked_paths;
 mod conditional;
 pub(crate) mod content;
+pub(crate) mod content_guard;
 pub(crate) mod content_handle;
 pub(crate) mod copy;
 pub(crate) mod deferral;

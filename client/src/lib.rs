@@ -94,6 +94,7 @@ pub use client::Client;
 pub use files::ancestors::Ancestors;
 pub use files::checked_paths::PATH_CHECKS_ATTRIBUTE;
 pub use files::content::{Edit, ExtentMap, Written};
+pub use files::content_guard::ContentGuard;
 pub use files::content_handle::LocatedContent;
 pub use files::difference::{ChangeKind, SnapshotChange, SnapshotDifference};
 pub use files::event_stream::EventStream;

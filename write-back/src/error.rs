@@ -31,6 +31,8 @@ pub enum Cause {
     OutcomeUnknown,
     #[error("the file is being emptied")]
     Superseded,
+    #[error("another client has changed the file since the write was reported as failed")]
+    Conflict,
 }
 
 fn describe(class: ErrorClass) -> String {
@@ -46,7 +48,7 @@ impl Cause {
         match self {
             Self::Refused(class) | Self::Blocked(class) => class,
             Self::TooLarge => Code::TooLarge.into(),
-            Self::Stalled | Self::OutcomeUnknown | Self::Superseded => Code::Io.into(),
+            Self::Stalled | Self::OutcomeUnknown | Self::Superseded | Self::Conflict => Code::Io.into(),
         }
     }
 }
@@ -65,7 +67,9 @@ impl Error {
         match self {
             Self::Cluster(error) => is_temporary(error),
             Self::Engine(Cause::Blocked(_) | Cause::Stalled) => true,
-            Self::Engine(Cause::Refused(_) | Cause::TooLarge | Cause::OutcomeUnknown | Cause::Superseded) => false,
+            Self::Engine(
+                Cause::Refused(_) | Cause::TooLarge | Cause::OutcomeUnknown | Cause::Superseded | Cause::Conflict,
+            ) => false,
         }
     }
 

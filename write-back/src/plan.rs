@@ -95,7 +95,7 @@ impl CommitPlan {
         Ok(())
     }
 
-    /// Advances by one commit. Returns the attributes of the file after the last one.
+    /// Advances by one commit. Returns the attributes of the file, or `None` if it has only changed the plan.
     #[boxed]
     pub(crate) async fn commit_next(
         &mut self,
@@ -112,7 +112,11 @@ impl CommitPlan {
             // The blocks may have expired with their session, and would occupy space while the batch waits.
             self.steps.iter_mut().for_each(|step| step.upload = None);
         }
-        Ok(committed?.filter(|_| self.holes.is_empty() && self.steps.is_empty()))
+        committed
+    }
+
+    pub(crate) fn is_complete(&self) -> bool {
+        self.holes.is_empty() && self.steps.is_empty()
     }
 
     async fn punch(&mut self, client: &Client, options: ContentOptions) -> Result<Option<Attributes>, Error> {

@@ -88,6 +88,8 @@ pub(crate) struct FileState {
     /// Whether dirty data is dropped instead of stored, because the file is about to be emptied.
     pub(crate) is_discarding: bool,
     pub(crate) frozen_batches: u64,
+    /// The id that follows the last batch whose failure a program has seen, until that batch has ended.
+    pub(crate) reported_batches: Option<u64>,
     pub(crate) journal: Option<OpenJournal>,
     pub(crate) sync_rate: SyncRate,
     /// The users who last opened the file for reading and for writing.
@@ -115,6 +117,7 @@ impl FileState {
             pinned_bytes: 0,
             is_discarding: false,
             frozen_batches: 0,
+            reported_batches: None,
             journal: None,
             sync_rate: SyncRate::default(),
             reader: Actor::default(),

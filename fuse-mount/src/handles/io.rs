@@ -309,7 +309,7 @@ impl FileTable {
     /// Handles the close of a descriptor: stores all data, and then releases the locks of its process.
     pub(crate) async fn flush(&self, handle: FileHandle, owner: LockOwner) -> Result<(), FuseError> {
         let open_file = self.handle(handle)?;
-        let flush_result = self.check_flush(handle, open_file.file.make_durable().await).await;
+        let flush_result = self.check_flush(handle, open_file.file.make_durable()).await;
         if self.locks.has_locks(open_file.file.inode, owner.0) {
             open_file.file.wait_until_durable().await;
         }
@@ -326,7 +326,7 @@ impl FileTable {
             tracing::warn!(inode = %file.inode, "failing a sync: the previous mount may have lost writes to the file");
             return Err(Errno::EIO.into());
         }
-        let flush_result = self.check_flush(handle, file.sync().await).await;
+        let flush_result = self.check_flush(handle, file.sync()).await;
         let commit_result = self.client.sync_changes(file.inode).await.map_err(FuseError::from);
         let barrier_result = self.write_back.losses().file_barrier(file.inode).map_err(FuseError::from);
         // The errors of the barrier take precedence, because they are the cause of the others.
@@ -339,15 +339,26 @@ impl FileTable {
         commit_result.and(self.write_back.losses().barrier().map_err(FuseError::from))
     }
 
-    /// Propagates the result of a flush, and also fails if the handle has lost a lock: data written under a lost lock
+    /// Runs a flush whose result the program receives, and also fails if the handle has lost a lock: data written under a lost lock
     /// is discarded.
     async fn check_flush(
         &self,
         handle: FileHandle,
-        flush_result: Result<(), write_back::Error>,
+        flush: impl Future<Output = Result<(), write_back::Error>>,
     ) -> Result<(), FuseError> {
-        flush_result?;
-        self.locks.check(self.handle(handle)?.file.inode, handle.0).await.map(drop)
+        let file = &self.handle(handle)?.file;
+        let mut flush = std::pin::pin!(flush);
+        let flush_result = tokio::select! {
+            biased;
+            result = &mut flush => result,
+            // The request then fails without waiting for this result.
+            () = self.outage.declared() => {
+                file.record_reported_failure();
+                flush.await
+            }
+        };
+        flush_result.inspect_err(|_| file.record_reported_failure())?;
+        self.locks.check(file.inode, handle.0).await.map(drop)
     }
 
     /// Sets or releases a lock of fcntl(2) or flock(2). Dirty data is made durable before a release or a

@@ -3,11 +3,12 @@
 //! Invariants:
 //! 1. While the cluster blocks the data of a file, new writes to it fail with that cause and leave nothing in memory.
 //! 2. A write that is stored at once has not been accepted. If it fails, nothing is kept, and the file has lost nothing.
+//!    Only after a timeout is its outcome unknown.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use client::ContentOptions;
+use client::{ContentGuard, ContentOptions};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
@@ -66,16 +67,20 @@ impl BufferedFile {
         }
         let uploader = &self.context.uploader;
         let options = ContentOptions { clear_suid: origin.clear_suid, ..ContentOptions::default() };
+        let guard = ContentGuard::new(&self.lock().attributes);
         let storing = async {
             let Some(offset) = offset else {
                 let length = self.commit_target().length;
                 return self.store_append(RetryPolicy::WhileTransient, origin.session, data, length, options).await;
             };
             let plan = self.plan(&DirtyBatch { runs: vec![(offset, data.clone())], ..DirtyBatch::default() }, None);
-            let attempt = || async { self.commit_plan(&mut *plan.lock().await, origin.session, None, options).await };
+            let attempt =
+                || async { self.commit_plan(&mut *plan.lock().await, &guard, origin.session, None, options).await };
             uploader.repeat(&**self, origin.session, RetryPolicy::WhileTransient, || attempt().boxed()).await
         };
         let stored = uploader.while_progressing(storing).await;
+        // After a timeout, a commit that was already sent is sent again on the next connection.
+        guard.set_armed(stored.is_err());
         // A failed write may have been stored in part.
         self.lock().invalidate_block_map();
         self.context.cache.invalidate_attributes(self.inode);

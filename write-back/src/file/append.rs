@@ -115,6 +115,7 @@ impl BufferedFile {
             let part = rest.split_to(rest.len().min(self.commit_target().max_append_length()));
             let attempt = || self.append_once(session, &part, length, options).boxed();
             let attributes = self.context.uploader.repeat(self, session, policy, attempt).await?;
+            self.guard.accept(&attributes);
             if rest.is_empty() {
                 return Ok(attributes);
             }

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use client::{Attributes, ContentOptions};
+use client::{Attributes, ContentGuard, ContentOptions};
 use futures::FutureExt as _;
 use tokio::sync::Mutex;
-use types::{SessionId, Timestamp};
+use types::{Code, SessionId, Timestamp};
 
 use super::BufferedFile;
 use crate::dirty::DirtyBatch;
-use crate::error::Error;
+use crate::error::{Cause, Error};
 use crate::plan::CommitPlan;
 use crate::state::{FrozenBatch, JournalCheckpoint};
 use crate::uploader::RetryPolicy;
@@ -72,12 +72,13 @@ impl BufferedFile {
             wait_for_turn().await;
         }
         self.check_not_discarded().await?;
-        self.commit_plan(&mut plan, session, checkpoint, options).await
+        self.commit_plan(&mut plan, &self.guard, session, checkpoint, options).await
     }
 
     pub(super) async fn commit_plan(
         &self,
         plan: &mut CommitPlan,
+        guard: &ContentGuard,
         session: Option<SessionId>,
         checkpoint: Option<&JournalCheckpoint>,
         options: ContentOptions,
@@ -85,11 +86,25 @@ impl BufferedFile {
         let uploader = &self.context.uploader;
         loop {
             self.upload(plan, session).await?;
-            if let Some(attributes) =
-                plan.commit_next(&self.writer(&uploader.client(session)), checkpoint, options).await?
-            {
-                self.lock().last_commit = attributes.ctime;
-                return Ok(attributes);
+            let commit = async {
+                let mut client = self.writer(&uploader.client(session));
+                // A lock or a journal already keeps other clients from writing these bytes.
+                if session.is_none() && checkpoint.is_none() {
+                    client = client.guarded_by(guard, options.mtime).await?;
+                }
+                plan.commit_next(&client, checkpoint, options).await
+            };
+            match commit.await {
+                Ok(Some(attributes)) => {
+                    self.guard.accept(&attributes);
+                    if plan.is_complete() {
+                        self.lock().last_commit = attributes.ctime;
+                        return Ok(attributes);
+                    }
+                }
+                Ok(None) => {}
+                Err(error) if error.has_code(Code::PreconditionFailed) => return Err(Cause::Conflict.into()),
+                Err(error) => return Err(error),
             }
             uploader.record_progress();
         }
@@ -118,6 +133,9 @@ impl BufferedFile {
                     state.invalidate_block_map();
                     self.fail(&mut state, &error, *session);
                 }
+            }
+            if state.reported_batches.take_if(|end| batch.id + 1 >= *end).is_some() {
+                self.guard.set_armed(false);
             }
             let freed = state.dirty.release(batch.id);
             state.update_dirty_since();

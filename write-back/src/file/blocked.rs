@@ -32,6 +32,22 @@ impl BufferedFile {
         }
     }
 
+    /// Records that a program has received an error for data that is still kept. It may repeat its work on another machine, so the data
+    /// is stored only if no other client changes the file from now on. Appends replace nothing, and are not affected.
+    pub fn record_reported_failure(self: &Arc<Self>) {
+        self.start_storing();
+        let mut state = self.lock();
+        if state.dirty.is_empty() {
+            return;
+        }
+        let end = state.frozen_batches;
+        // A repeated error must not accept the changes since the first one.
+        if state.reported_batches.replace(end).is_none() {
+            self.guard.accept(&state.attributes);
+            self.guard.set_armed(true);
+        }
+    }
+
     /// Waits until the file is blocked, and returns the cause.
     pub async fn blocked(&self) -> ErrorClass {
         self.wait_for(|progress| progress.blocked.is_some())

@@ -140,6 +140,7 @@ impl BufferedFile {
         let client = self.writer(&self.context.client);
         let client = origin.session.map(|session| client.under_session(session)).unwrap_or(client);
         let attributes = request(client, options).await?;
+        self.guard.accept(&attributes);
         self.lock().invalidate_block_map();
         // The interface updates sizes and times itself, but not a mode that lost setuid and setgid.
         if origin.clear_suid {

@@ -200,6 +200,7 @@ impl BufferedFile {
         self.detach_journal(&checkpoint.journal);
         checkpoint.journal.hand_over().await?;
         let replay = uploader.watch(&**self, checkpoint.journal.replay_outcome()).await;
+        replay.iter().for_each(|replay| self.guard.accept(&replay.attributes));
         // Synced records that `fs recover --accept-loss` gave up are not written again.
         let stored_length = replay.as_ref().map_or(0, |replay| replay.offset).max(checkpoint.journal.durable_length());
         if !batch.holes.is_empty() {

@@ -9,6 +9,7 @@
 //!    while the cluster blocks it.
 //! 6. Data that was written under a lock is stored only while the session that holds the lock is alive.
 //! 7. Each dirty byte is counted in the memory budget, from `write` until it is committed or discarded.
+//! 8. Kept data whose failure a program has seen never replaces a later change of another client.
 
 mod admission;
 mod append;
@@ -23,7 +24,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use client::{Attributes, Client};
+use client::{Attributes, Client, ContentGuard};
 use nonpoison::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 use tracing::warn;
@@ -107,6 +108,8 @@ pub struct BufferedFile {
     pub inode: InodeId,
     context: Arc<FileContext>,
     state: Mutex<FileState>,
+    /// Follows the changes of this engine, and is armed for invariant 8.
+    guard: ContentGuard,
     progress: watch::Sender<StoreProgress>,
     /// Notified when appended data arrives, or a caller starts to wait for it.
     append_event: Notify,
@@ -163,6 +166,7 @@ impl BufferedFile {
         Arc::new(Self {
             inode: attributes.inode,
             context,
+            guard: ContentGuard::new(&attributes),
             state: Mutex::new(FileState::new(attributes)),
             progress: watch::Sender::default(),
             append_event: Notify::new(),
