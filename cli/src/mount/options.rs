@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
-use fuse_mount::{AccessTimes, DisabledFeature, DurabilityMode, FuseOptions, GroupSource, PathChecks};
+use fuse_mount::{AccessTimes, DisabledFeature, DurabilityMode, FencingScope, FuseOptions, GroupSource, PathChecks};
 use rustix::mount::MountFlags;
 use types::{ByteSize, Path};
 
@@ -24,6 +24,7 @@ pub(super) enum MountOption {
     PathChecks(PathChecks),
     Groups(GroupSource),
     RootSquash(bool),
+    LostLocks(FencingScope),
     Timeout(Duration),
     AttrTimeout(Duration),
     WriteMemory(ByteSize),
@@ -57,7 +58,7 @@ const IGNORED_OPTIONS: [&str; 16] = [
     "user_id",
     "group_id",
 ];
-const KNOWN_OPTIONS: [&str; 26] = [
+const KNOWN_OPTIONS: [&str; 27] = [
     "durability",
     "dirsync",
     "remount",
@@ -75,6 +76,7 @@ const KNOWN_OPTIONS: [&str; 26] = [
     "no_root_squash",
     "path_checks",
     "groups",
+    "lost_locks",
     "timeout",
     "attr_timeout",
     "write_memory",
@@ -117,6 +119,9 @@ impl FromStr for MountOption {
             "groups" if value == "cluster" => Self::Groups(GroupSource::Cluster),
             "groups" if value == "process" => Self::Groups(GroupSource::Process),
             "groups" => return Err(needs_value("cluster or groups=process")),
+            "lost_locks" if value == "file" => Self::LostLocks(FencingScope::File),
+            "lost_locks" if value == "mount" => Self::LostLocks(FencingScope::Mount),
+            "lost_locks" => return Err(needs_value("mount or lost_locks=file")),
             "timeout" => match types::duration::parse(value) {
                 Ok(timeout) if !timeout.is_zero() => Self::Timeout(timeout),
                 _ => return Err(needs_value("30s")),
@@ -165,6 +170,7 @@ impl MountOption {
             Self::RootSquash(squash) => options.root_squash = *squash,
             Self::PathChecks(checks) => options.path_checks = Some(*checks),
             Self::Groups(source) => options.groups = Some(*source),
+            Self::LostLocks(scope) => options.lost_locks = *scope,
             Self::Timeout(timeout) => options.timeout = *timeout,
             Self::AttrTimeout(timeout) => options.attr_timeout = *timeout,
             Self::WriteMemory(size) => options.write_memory = *size,

@@ -19,12 +19,13 @@ use crate::handles::admission::WriteAdmission;
 use crate::handles::closed_files::ClosedFiles;
 use crate::handles::holds::{FileHold, HoldRegistry};
 use crate::handles::locks::LockManager;
+use crate::handles::mount_fence::MountFence;
 use crate::handles::open_ahead::OpenAhead;
 use crate::handles::write_sessions::WriteSessions;
 use crate::handles::writers::{LedgerEntry, WriterLedger};
 use crate::model::errno::FuseError;
 use crate::model::flags::HandleFlags;
-use crate::model::options::{AccessTimes, FuseOptions};
+use crate::model::options::{AccessTimes, FencingScope, FuseOptions};
 
 /// Returns the first handle number: the nanoseconds since boot. This exceeds all handles of a predecessor, which cannot
 /// have opened one per nanosecond.
@@ -109,7 +110,7 @@ pub(crate) struct FileTable {
     mappable: Mutex<HashMap<InodeId, usize>>,
     pub(crate) closed: ClosedFiles,
     pub(super) open_ahead: OpenAhead,
-    next_handle: AtomicU64,
+    next_handle: Arc<AtomicU64>,
     pub(crate) holds: Arc<HoldRegistry>,
     pub(crate) accesses: Arc<AccessTimeBuffer>,
     pub(crate) locks: Arc<LockManager>,
@@ -126,6 +127,8 @@ impl FileTable {
         writers: Option<Arc<WriterLedger>>,
     ) -> Self {
         let outage = Outage::new(&client);
+        let next_handle = Arc::new(AtomicU64::new(first_handle()));
+        let fence = (options.lost_locks == FencingScope::Mount).then(|| MountFence::new(next_handle.clone()));
         let write_back =
             WriteBack::new(&client, coherence.clone(), outage.clone(), options.write_memory, options.timeout);
         Self {
@@ -134,7 +137,7 @@ impl FileTable {
             open_ahead: OpenAhead::new(client.clone(), coherence.clone()),
             accesses: AccessTimeBuffer::new(client.clone(), options.access_times == AccessTimes::Strict),
             admission: WriteAdmission::new(client.clone(), coherence.clone(), outage.clone(), write_back.clone()),
-            locks: LockManager::new(client.clone(), coherence.clone(), options.timeout),
+            locks: LockManager::new(client.clone(), coherence.clone(), options.timeout, fence),
             writers,
             write_back,
             client,
@@ -145,7 +148,7 @@ impl FileTable {
             open: Mutex::default(),
             by_inode: Mutex::default(),
             mappable: Mutex::default(),
-            next_handle: AtomicU64::new(first_handle()),
+            next_handle,
         }
     }
 

@@ -239,7 +239,7 @@ impl FileTable {
             if let Err(error) = self.accept_write(handle, offset, data, context).await {
                 self.report_loss_to_writer(&open_file)?;
                 // The program now knows of its lost lock. The discard that follows must not fail a write under its next one.
-                if self.locks.session(open_file.file.inode, Some(handle.0)).is_err() {
+                if self.locks.session(open_file.file.inode, handle.0, false).is_err() {
                     open_file.write_sessions.clear();
                 }
                 return Err(error);
@@ -273,7 +273,7 @@ impl FileTable {
         let session = if context.from_pages {
             // Any lock on the file may be that of the program that changed the pages. Waiting for a confirmation could
             // lose them in an outage; the cluster checks the session at the commit.
-            self.locks.session(open_file.file.inode, None)?
+            self.locks.session(open_file.file.inode, handle.0, true)?
         } else {
             self.locks.check(open_file.file.inode, handle.0).await?
         };

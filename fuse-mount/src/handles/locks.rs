@@ -19,6 +19,7 @@ use write_back::{Actor, AttributeCache as _, BufferedFile};
 
 use crate::coherence::Coherence;
 use crate::handles::closing::ClosingHandles;
+use crate::handles::mount_fence::MountFence;
 use crate::model::clock::time_since_boot;
 use crate::model::errno::FuseError;
 use crate::model::signals;
@@ -56,6 +57,8 @@ pub(crate) struct LockManager {
     confirmation_ttl: Duration,
     state: Mutex<LocalLocks>,
     closing: ClosingHandles,
+    /// Set with `lost_locks=mount`. It is raised and checked while `state` is locked.
+    fence: Option<MountFence>,
 }
 
 #[derive(Debug, Default)]
@@ -102,7 +105,12 @@ impl Ranges {
 }
 
 impl LockManager {
-    pub(crate) fn new(client: Client, coherence: Arc<Coherence>, timeout: Duration) -> Arc<Self> {
+    pub(crate) fn new(
+        client: Client,
+        coherence: Arc<Coherence>,
+        timeout: Duration,
+        fence: Option<MountFence>,
+    ) -> Arc<Self> {
         let release_client = client.with_op_timeout(write_back::FOREVER);
         let confirmation_ttl = client.defaults().session_timeout / 2;
         let closing = ClosingHandles::default();
@@ -114,6 +122,7 @@ impl LockManager {
             confirmation_ttl,
             state: Mutex::default(),
             closing,
+            fence,
         })
     }
 
@@ -128,14 +137,19 @@ impl LockManager {
             .is_some_and(|confirmed_at| time_since_boot().saturating_sub(*confirmed_at) < self.confirmation_ttl)
     }
 
-    /// Returns the session of the locks on a file, or only of those that were requested through `handle`. Fails with
-    /// `EIO` if one of them is known to be lost.
-    pub(crate) fn session(&self, inode: InodeId, handle: Option<u64>) -> Result<Option<SessionId>, FuseError> {
+    /// Returns the session of the locks on which a handle depends: its own, or with `of_any_handle` all on its file. With
+    /// `lost_locks=mount` it depends on every lock. Fails with `EIO` if one of them is known to be lost.
+    pub(crate) fn session(
+        &self,
+        inode: InodeId,
+        handle: u64,
+        of_any_handle: bool,
+    ) -> Result<Option<SessionId>, FuseError> {
         let state = self.lock();
         let owners = state.files.get(&inode).into_iter().flat_map(HashMap::values);
         let mut session = None;
         for owner in owners.filter(|owner| !owner.ranges.0.is_empty()) {
-            if handle.is_some_and(|handle| !owner.handles.contains(&handle)) {
+            if !of_any_handle && !owner.handles.contains(&handle) {
                 continue;
             }
             if owner.is_lost {
@@ -143,13 +157,18 @@ impl LockManager {
             }
             session = session.or(owner.session);
         }
+        if let Some(fence) = &self.fence {
+            fence.check(handle)?;
+            let mut owners = state.files.values().flat_map(HashMap::values);
+            session = session.or_else(|| owners.find(|owner| !owner.ranges.0.is_empty() && !owner.is_lost)?.session);
+        }
         Ok(session)
     }
 
     /// Returns the session under which a handle holds locks, if it does, and makes sure that it has not expired. Fails
     /// with `EIO` if the locks are lost.
     pub(crate) async fn check(&self, inode: InodeId, handle: u64) -> Result<Option<SessionId>, FuseError> {
-        let session = self.session(inode, Some(handle))?;
+        let session = self.session(inode, handle, false)?;
         if let Some(unconfirmed) = session.filter(|session| !self.is_confirmed(*session)) {
             // Boxed, so that the futures of reads and writes stay small.
             Box::pin(self.confirm(unconfirmed)).await?;
@@ -185,6 +204,9 @@ impl LockManager {
                 owner.is_lost = true;
                 affected_inodes.push(*inode);
             }
+        }
+        if let Some(fence) = self.fence.as_ref().filter(|_| !affected_inodes.is_empty()) {
+            fence.raise();
         }
         drop(state);
         for inode in affected_inodes {

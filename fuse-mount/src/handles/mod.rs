@@ -8,6 +8,7 @@ pub(crate) mod files;
 pub(crate) mod holds;
 pub(crate) mod io;
 pub(crate) mod locks;
+mod mount_fence;
 mod open_ahead;
 pub(crate) mod registration;
 mod scan;

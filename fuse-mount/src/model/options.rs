@@ -66,12 +66,22 @@ pub struct FuseOptions {
     pub attr_timeout: Duration,
     /// How long a request waits for the cluster before it fails. After that, requests fail at once until a namenode answers.
     pub timeout: Duration,
+    pub lost_locks: FencingScope,
     /// The memory for dirty data, over all files.
     pub write_memory: ByteSize,
     /// The number of threads that read requests from the kernel.
     pub threads: usize,
     /// The socket of a [`Keeper`](crate::Keeper). The mount then outlives its process, and a new one at the same point resumes it.
     pub keeper: Option<PathBuf>,
+}
+
+/// The descriptors that fail when a session ends with locks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FencingScope {
+    /// The descriptors that held the locks.
+    File,
+    /// All descriptors of files that were open, for programs that guard many files with one lock.
+    Mount,
 }
 
 /// The component that checks the directories above a file.
@@ -116,6 +126,7 @@ impl Default for FuseOptions {
             groups: None,
             attr_timeout: Duration::from_secs(60),
             timeout: Duration::from_secs(60),
+            lost_locks: FencingScope::File,
             write_memory: ByteSize::mib(256),
             threads: 4,
             keeper: None,

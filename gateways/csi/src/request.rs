@@ -19,10 +19,11 @@ pub(crate) struct BindOptions {
 }
 
 /// The options of `ashlar mount` that a volume may have. They give it a mount of its own, which checks their values.
-const FUSE_OPTIONS: [&str; 11] = [
+const FUSE_OPTIONS: [&str; 12] = [
     "attr_timeout",
     "dirsync",
     "durability",
+    "lost_locks",
     "noatime",
     "relatime",
     ROOT_SQUASH,
