@@ -41,6 +41,7 @@ struct FindingProtection {
     stripe: Option<CheckedStripe>,
     margin: Option<Margin>,
     is_exposed: bool,
+    dead_replicas: usize,
 }
 
 impl FindingProtection {
@@ -122,8 +123,13 @@ pub(crate) async fn run(config: Config, args: FsckArgs) -> Result<(), CliError> 
     let mut fsck = Admin::unconnected(&config).fsck_with_encryption(&args.path.path, args.blocks, args.verify).await?;
     while let Some((findings, progress)) = fsck.next_detailed().await? {
         scanned = progress;
-        for DetailedFinding { finding, stripe, margin, is_exposed, .. } in &findings {
-            let protection = FindingProtection { stripe: *stripe, margin: *margin, is_exposed: *is_exposed };
+        for DetailedFinding { finding, stripe, margin, is_exposed, dead_replicas, .. } in &findings {
+            let protection = FindingProtection {
+                stripe: *stripe,
+                margin: *margin,
+                is_exposed: *is_exposed,
+                dead_replicas: *dead_replicas,
+            };
             tally.add(&finding.what, protection);
             let terminal = out.is_terminal();
             bar.suspend(|| match &mut array {
@@ -217,6 +223,7 @@ fn describe(checked: &CheckedBlock, protection: FindingProtection, sizes: SizeFo
     let CheckedBlock { block, offset, length, wanted, live, unreachable, replicas, bad, found_bad, unverified, .. } =
         checked;
     let state = match (protection.condition(checked), &protection.stripe) {
+        (BlockCondition::Writing, _) if live < wanted => format!("being written, {live} of {wanted} copies"),
         (BlockCondition::Writing, _) => "being written".to_owned(),
         (BlockCondition::Missing, None) => "MISSING no good copy can be read".to_owned(),
         (BlockCondition::UnderReplicated, _) => format!("SHORT {live} of {wanted} copies"),
@@ -239,8 +246,9 @@ fn describe(checked: &CheckedBlock, protection: FindingProtection, sizes: SizeFo
     if *unreachable > 0 {
         text.push_str(&format!(", {unreachable} on dead datanodes"));
     }
-    if !replicas.is_empty() {
-        text.push_str(&format!(", good: {}", format_places(replicas)));
+    let (good, dead) = replicas.split_at(replicas.len() - protection.dead_replicas);
+    for (label, places) in [("good", good), ("dead", dead)].into_iter().filter(|(_, places)| !places.is_empty()) {
+        text.push_str(&format!(", {label}: {}", format_places(places)));
     }
     if !bad.is_empty() {
         text.push_str(&format!(", DAMAGED: {}", format_places(bad)));

@@ -95,6 +95,9 @@ pub struct DetailedFinding {
     pub margin: Option<Margin>,
     /// Whether the block has all its replicas or columns, but on a hung volume or in too few racks.
     pub is_exposed: bool,
+    /// The number of replicas at the end of [`CheckedBlock::replicas`] whose datanode is dead or whose volume has failed. Leaders up to
+    /// version 0.4.0 do not report it.
+    pub dead_replicas: usize,
 }
 
 /// The readability and redundancy of a block.
@@ -215,11 +218,12 @@ impl Fsck {
 }
 
 fn decode_finding(wire: v1::FsckTold) -> Result<DetailedFinding, Fault> {
-    let (stripe, margin, is_exposed) = match &wire.what {
+    let (stripe, margin, is_exposed, dead_replicas) = match &wire.what {
         Some(v1::fsck_told::What::Block(block)) => {
-            (block.stripe.map(stripe), block.margin.map(protection::margin), block.exposed)
+            let dead_replicas = block.replicas.iter().rev().take_while(|replica| replica.silent).count();
+            (block.stripe.map(stripe), block.margin.map(protection::margin), block.exposed, dead_replicas)
         }
-        Some(v1::fsck_told::What::Broken(_)) | None => (None, None, false),
+        Some(v1::fsck_told::What::Broken(_)) | None => (None, None, false, 0),
     };
     let what = match wire.what {
         Some(v1::fsck_told::What::Broken(description)) => Found::Broken(description),
@@ -240,7 +244,7 @@ fn decode_finding(wire: v1::FsckTold) -> Result<DetailedFinding, Fault> {
         None => return Err(protocol_fault("fsck reply without a finding")),
     };
     let inode = (wire.inode != 0).then(|| InodeId::new(wire.inode));
-    Ok(DetailedFinding { finding: Finding { path: wire.path, inode, what }, stripe, margin, is_exposed })
+    Ok(DetailedFinding { finding: Finding { path: wire.path, inode, what }, stripe, margin, is_exposed, dead_replicas })
 }
 
 const fn stripe(v1::FsckStripe { id, data, parity, margin, decodable }: v1::FsckStripe) -> CheckedStripe {

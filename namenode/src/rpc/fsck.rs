@@ -15,7 +15,7 @@ use namespace::AccessContext;
 use namespace::command::PathRef;
 use namespace::fsck::{FindingKind, Fsck, FsckProgress, PathFinding};
 use namespace::replica_index::IndexCheck;
-use namespace::row::BlockState;
+use namespace::row::{BlockLocation, BlockState};
 use proto::v1;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
@@ -170,7 +170,9 @@ fn finding_to_wire(
             let is_healthy =
                 health.live >= health.wanted && health.bad == 0 && *verification == BlockVerdict::default();
             let has_full_margin = stripe.is_none_or(|stripe| i64::from(stripe.margin) == i64::from(stripe.parity));
-            if !include_healthy && (writing || (is_healthy && has_full_margin && !exposed)) {
+            // An open block without visible bytes has nothing to lose.
+            let is_empty = writing && row.length.get() == 0;
+            if !include_healthy && (is_empty || (is_healthy && has_full_margin && !exposed)) {
                 return None;
             }
             let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
@@ -183,7 +185,7 @@ fn finding_to_wire(
                 wanted: count(health.wanted),
                 live: count(health.live),
                 unreachable: count(health.unreachable),
-                replicas: service.datanodes.locations(&row.replicas),
+                replicas: with_dead_last(service, &row.replicas),
                 bad: service.datanodes.locations(&row.bad),
                 found_bad: service.datanodes.locations(&verification.bad),
                 unverified: service.datanodes.locations(&verification.unknown),
@@ -194,4 +196,12 @@ fn finding_to_wire(
         }
     };
     Some(v1::FsckTold { path: finding.path, inode: finding.inode.get(), what: Some(detail) })
+}
+
+/// Returns replicas in their wire form. Those on dead datanodes or failed volumes come last, and are marked as silent.
+fn with_dead_last(service: &ServiceContext, replicas: &[BlockLocation]) -> Vec<v1::Location> {
+    let facts = service.datanodes.health_facts();
+    let (live, dead): (Vec<_>, Vec<_>) = replicas.iter().partition(|location| facts.live(location).is_some());
+    let dead = service.datanodes.locations(&dead).into_iter().map(|location| v1::Location { silent: true, ..location });
+    service.datanodes.locations(&live).into_iter().chain(dead).collect()
 }
