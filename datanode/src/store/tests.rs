@@ -17,6 +17,7 @@ mod containers;
 mod direct;
 mod directories;
 mod inventory;
+mod prefix;
 mod scrub;
 mod torn_syncs;
 mod zeros_ahead;

@@ -70,6 +70,23 @@ fn request(replicas: u8, exclude: &[u64]) -> PlacementRequest<'_> {
 }
 
 #[test]
+fn avoided_datanode_is_used_only_for_a_replica_or_a_rack() {
+    let datanodes = datanodes(&NamenodeSettings::default());
+    datanodes.load(vec![row(1), row(2), row(3), NodeRow { rack: "other".to_owned(), ..row(4) }]);
+    assert!((1..=4).all(|node| datanodes.handle_heartbeat(heartbeat(node, 500))));
+    for seed in 0..20 {
+        let nodes = |avoid: &[u64]| {
+            let targets =
+                datanodes.targets_avoiding(&PlacementRequest { seed, ..request(3, &[]) }, avoid).expect("placed");
+            targets.iter().map(|target| target.node.get()).collect::<BTreeSet<_>>()
+        };
+        assert_eq!(nodes(&[1]), [2, 3, 4].into());
+        assert_eq!(nodes(&[1, 2]).len(), 3);
+        assert!(nodes(&[4]).contains(&4), "it is alone in its rack");
+    }
+}
+
+#[test]
 fn targets_are_alive_have_space_and_are_not_excluded() {
     let datanodes = datanodes(&NamenodeSettings::default());
     assert!(!datanodes.handle_heartbeat(heartbeat(1, 500)), "an unknown node must register");

@@ -33,7 +33,7 @@ fn apply(file: &mut [u8; FILE_SIZE], runs: &[(u64, Bytes)]) {
     runs.iter().for_each(|(offset, data)| file[*offset as usize..][..data.len()].copy_from_slice(data));
 }
 
-/// A file whose bytes are the numbers of the writes that stored them. Positions in its journal count syncs.
+/// A file whose bytes are the numbers of the writes that stored them.
 struct LedgerModel {
     dirty: DirtyData,
     ledger: JournalLedger,
@@ -76,7 +76,7 @@ impl LedgerModel {
                 if let SyncPlan::Append(ranges) = self.ledger.plan_sync(self.committed_batches) {
                     self.journal
                         .push((ranges.into_iter().map(|range| self.dirty.newest(range)).collect(), self.written));
-                    self.ledger.record_append(self.journal.len() as u64);
+                    self.ledger.record_append(self.position_after(self.journal.len()));
                 }
             }
             LedgerOp::Acknowledge => {
@@ -102,6 +102,12 @@ impl LedgerModel {
         }
     }
 
+    /// Returns the length of the journal after so many syncs.
+    fn position_after(&self, syncs: usize) -> u64 {
+        let records = self.journal[..syncs].iter().flat_map(|(records, _)| records);
+        records.map(|(_, data)| (RecordHeader::SIZE + data.len()) as u64).sum()
+    }
+
     fn has_synced_bytes(&self, file: &[u8; FILE_SIZE]) -> bool {
         file.iter().zip(&self.acknowledged).all(|(actual, synced)| actual >= synced)
     }
@@ -124,7 +130,7 @@ proptest! {
         // The writer returns, and may crash after any batch.
         model.run(&LedgerOp::Freeze, 0);
         for (batch, writes, _) in &model.batches {
-            for part in writes.remainder(batch, model.durable as u64) {
+            for part in writes.remainder(batch, model.position_after(model.durable)) {
                 let RemainderPart::Runs(runs) = part else { panic!("unexpected append") };
                 apply(&mut file, &runs);
             }
@@ -152,6 +158,24 @@ fn remainder_omits_durable_records_and_separates_appends() {
         remainder,
         [runs, RemainderPart::Append(Some(12), "bb".into()), RemainderPart::Append(None, "dd".into())]
     );
+}
+
+#[test]
+fn replay_may_end_between_the_records_of_one_sync() {
+    let mut dirty = DirtyData::default();
+    let mut ledger = JournalLedger::new(0);
+    for (offset, data, is_append) in [(10, "aa", true), (20, "bb", false)] {
+        dirty.write(offset, data.as_bytes(), 100);
+        ledger.record_write(offset..offset + 2, is_append);
+    }
+    let record = RecordHeader::SIZE as u64 + 2;
+    ledger.record_append(2 * record);
+    let batch = dirty.freeze(0).expect("the writes form a batch");
+    let writes = ledger.freeze(batch.id);
+    let runs = || RemainderPart::Runs(vec![(20, "bb".into())]);
+    assert_eq!(writes.remainder(&batch, 0), [RemainderPart::Append(Some(10), "aa".into()), runs()]);
+    assert_eq!(writes.remainder(&batch, record), [runs()]);
+    assert_eq!(writes.remainder(&batch, 2 * record), []);
 }
 
 #[test]

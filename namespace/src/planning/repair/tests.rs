@@ -88,6 +88,34 @@ fn healthy_unreadable_and_open_blocks_get_no_plan() {
     assert_eq!(next_step(&open_row, &cluster), None);
 }
 
+fn with_former(replicas: &[u8], former: u8) -> BlockRow {
+    BlockRow { former: Some(vec![location(former)]), ..row(replicas, &[], &[]) }
+}
+
+#[test]
+fn former_replica_is_completed_if_no_other_volume_fits() {
+    let copy = |sources: &[u8], target| {
+        Some(RepairStep::Copy { sources: sources.iter().copied().map(location).collect(), target: location(target) })
+    };
+    let row = with_former(&[1, 2], 3);
+    assert_eq!(next_step(&row, &facts(&[(1, Alive), (2, Alive), (3, Alive)])), copy(&[1, 2], 3));
+    assert_eq!(next_step(&row, &facts(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive)])), copy(&[1, 2, 3], 4));
+    assert_eq!(next_step(&row, &facts(&[(1, Alive), (2, Alive), (3, Suspect)])), None);
+    assert_eq!(salvage(BLOCK, &row, &facts(&[(1, Dead), (2, Dead), (3, Alive)]), 1), copy(&[], 3));
+}
+
+#[test]
+fn former_replica_is_dropped_only_at_the_full_margin() {
+    let cluster = |fourth| facts(&[(1, Alive), (2, Alive), (3, Dead), (4, fourth), (6, Alive)]);
+    assert_eq!(
+        next_step(&with_former(&[1, 2, 4], 3), &cluster(Alive)),
+        Some(RepairStep::DropBad { replica: location(3) })
+    );
+    assert_eq!(next_step(&with_former(&[1, 2, 4], 3), &cluster(Suspect)), None);
+    let one_rack = facts(&[(2, Alive), (3, Dead), (4, Alive), (6, Alive)]);
+    assert_eq!(next_step(&with_former(&[2, 4, 6], 3), &one_rack), None);
+}
+
 #[test]
 fn volume_with_pending_deletion_gets_no_copy() {
     let facts = facts(&[(1, Alive), (2, Alive), (3, Alive)]);

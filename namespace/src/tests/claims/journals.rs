@@ -313,3 +313,17 @@ proptest! {
         prop_assert_eq!(writer.cluster.journal_counts(), (0, 0));
     }
 }
+
+#[test]
+fn replay_keeps_its_outcome_and_the_replicas_that_it_left_out() {
+    let mut writer = JournalWriter::new();
+    writer.cluster.run(SetLevel { level: ClusterLevel::new(5) }).expect("raised");
+    writer.transfer_usage();
+    // The block ends inside a second record.
+    writer.replay(START + 2 * HEADER + 3, &[(10, 2)]).expect("replayed");
+    let JournalWriter { cluster, block, .. } = writer;
+    let outcome = Reply::Written { attributes: cluster.stat("/d/f"), offset: START + HEADER + 2, next: None };
+    assert_eq!(crate::outcomes::of_replay(&cluster.state, block).expect("readable"), Some(outcome));
+    assert_eq!(query::block(&cluster.state, block).expect("readable").expect("committed").former(), [location(3)]);
+    invariants::check(&cluster.state);
+}
