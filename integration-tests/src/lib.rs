@@ -22,6 +22,7 @@ mod keys;
 #[cfg(test)]
 mod layers;
 pub mod linearizability;
+mod link;
 mod loop_disk;
 mod machine;
 pub mod manual;
@@ -46,6 +47,7 @@ pub use disks::{FrozenDisk, SmallDisks};
 pub use gateway::GatewayProcess;
 pub use journal::{SyncedFile, journal_counts};
 pub use keys::{create_master_key, random_marker};
+pub use link::{LinkState, NamenodeLink};
 pub use loop_disk::{LoopDisk, no_disks_here};
 pub use machine::{Machine, Terminal, no_machine_here};
 pub use mount::{TestMount, no_mounts_here};

@@ -13,6 +13,18 @@ async fn allocation_without_growth_keeps_concurrent_appends() -> Result<()> {
     if crate::skipped("allocation_without_growth_keeps_concurrent_appends") {
         return Ok(());
     }
+    append_during_allocations(false).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn allocation_with_growth_keeps_concurrent_appends() -> Result<()> {
+    if crate::skipped("allocation_with_growth_keeps_concurrent_appends") {
+        return Ok(());
+    }
+    append_during_allocations(true).await
+}
+
+async fn append_during_allocations(grows: bool) -> Result<()> {
     let cluster =
         TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     let (first, second) = (TestMount::start(&cluster, &[])?, TestMount::start(&cluster, &[])?);
@@ -27,13 +39,19 @@ async fn allocation_without_growth_keeps_concurrent_appends() -> Result<()> {
         });
         while !appender.is_finished() {
             fallocate(&allocator, FallocateFlags::KEEP_SIZE, 0, 1 << 20)?;
-            fallocate(&allocator, FallocateFlags::empty(), 0, 10)?;
+            fallocate(
+                &allocator,
+                FallocateFlags::empty(),
+                0,
+                if grows { allocator.metadata()?.len() + 1 } else { 10 },
+            )?;
         }
         let appended: io::Result<()> = appender.join().expect("the thread does not panic");
         appended
     })?;
     drop((log, allocator));
-    let stored = cluster.ashlar(&["fs", "cat", "/log"])?;
+    let mut stored = cluster.ashlar(&["fs", "cat", "/log"])?;
+    stored.retain(|character| !grows || character != '\0');
     assert!(stored == lines.concat(), "the file has {} of {} lines", stored.lines().count(), lines.len());
     first.finish().await?;
     second.finish().await?;

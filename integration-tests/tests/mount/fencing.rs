@@ -13,10 +13,10 @@ use rustix::fs::{FallocateFlags, FlockOperation, copy_file_range, fallocate, flo
 /// Longer than an inline file, so that `copy_file_range` shares blocks instead of writing.
 const SOURCE_LENGTH: usize = 1 << 20;
 
-async fn start() -> Result<(TestCluster, TestMount, TestMount)> {
+async fn start(first: &[&str]) -> Result<(TestCluster, TestMount, TestMount)> {
     let options = ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() };
     let cluster = TestCluster::start(options.with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "6s")).await?;
-    let (first, second) = (TestMount::start(&cluster, &[])?, TestMount::start(&cluster, &[])?);
+    let (first, second) = (TestMount::start(&cluster, first)?, TestMount::start(&cluster, &[])?);
     Ok((cluster, first, second))
 }
 
@@ -47,7 +47,7 @@ async fn fenced_descriptor_changes_nothing() -> Result<()> {
     if crate::skipped("fenced_descriptor_changes_nothing") {
         return Ok(());
     }
-    let (cluster, first, second) = start().await?;
+    let (cluster, first, second) = start(&[]).await?;
     fs::write(first.path().join("source"), vec![7; SOURCE_LENGTH])?;
     let fenced = create_locked(&first.path().join("file"))?;
     first.pause()?;
@@ -73,6 +73,31 @@ async fn fenced_descriptor_changes_nothing() -> Result<()> {
     cluster.finish(&[]).await
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_lock_file_can_fence_all_open_files() -> Result<()> {
+    if crate::skipped("lost_lock_file_can_fence_all_open_files") {
+        return Ok(());
+    }
+    let (cluster, first, second) = start(&["-o", "lost_locks=mount"]).await?;
+    let table = File::create(first.path().join("table"))?;
+    let lock = create_locked(&first.path().join("LOCK"))?;
+    table.write_all_at(b"old", 0)?;
+    table.sync_all()?;
+    first.pause()?;
+    drop(take_lock(&second.path().join("LOCK")).await?);
+    first.resume()?;
+
+    ensure!(is_eio(table.write_at(b"new", 0)) && is_eio(table.set_len(0)));
+    drop(lock);
+    ensure!(is_eio(table.write_at(b"new", 0)), "the fence must outlast the lock");
+    open(&first.path().join("table"))?.write_all_at(b"er", 3)?;
+    drop(table);
+    assert_eq!(cluster.ashlar(&["fs", "cat", "/table"])?, "older");
+    first.finish().await?;
+    second.finish().await?;
+    cluster.finish(&[]).await
+}
+
 /// Closes a copy of a descriptor, and returns whether that failed with `EIO`. `File` ignores the result.
 fn close_fails(file: &File) -> Result<bool> {
     let output = Command::new("python3").args(["-c", "import os; os.close(0)"]).stdin(file.try_clone()?).output()?;
@@ -84,7 +109,7 @@ async fn discarded_data_fails_its_descriptor_after_the_unlock() -> Result<()> {
     if crate::skipped("discarded_data_fails_its_descriptor_after_the_unlock") {
         return Ok(());
     }
-    let (cluster, first, mut second) = start().await?;
+    let (cluster, first, mut second) = start(&[]).await?;
     let bystander = File::create(second.path().join("file"))?;
     let writer = create_locked(&second.path().join("file"))?;
     writer.write_all_at(b"new", 0)?;

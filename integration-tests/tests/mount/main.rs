@@ -24,6 +24,7 @@ mod locks;
 mod mappings;
 mod old_files;
 mod outage;
+mod partitions;
 mod personal;
 mod posix;
 mod privileges;
