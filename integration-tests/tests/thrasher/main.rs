@@ -9,6 +9,7 @@ mod corruption;
 mod disks;
 mod feed;
 mod history;
+mod idle_streams;
 mod journal;
 mod keys;
 mod locks;
@@ -35,6 +36,7 @@ use tokio::sync::oneshot;
 
 use feed::FeedConsumer;
 use history::SnapshotHistory;
+use idle_streams::IdleStreams;
 use journal::JournalWorker;
 use keys::{KeyWorker, with_key_of_worker};
 use relay::RelayedWriter;
@@ -158,6 +160,7 @@ async fn thrash(
         let task = scans::run(client, mount.path().into(), Arc::clone(run_state), rng.child(u64::MAX - 4));
         scans = Some((tokio::spawn(task), mount));
     }
+    let idle_streams = tokio::spawn(IdleStreams::run(Client::connect(superuser.clone()).await?, Arc::clone(run_state)));
     let (sampling, stop) = oneshot::channel();
     let coverage = tokio::spawn(sample_metrics(FeatureCoverage::new(cluster)?, stop));
     let history =
@@ -193,6 +196,7 @@ async fn thrash(
     let journal = tokio::time::timeout(JOIN_TIMEOUT, journal).await.context("the recovery of a journal hangs")???;
     let versions = tokio::time::timeout(JOIN_TIMEOUT, versions).await.context("a request for a version hangs")??;
     let relay_writer = tokio::time::timeout(JOIN_TIMEOUT, relay_writer).await.context("a relayed stream hangs")??;
+    let idle_streams = tokio::time::timeout(JOIN_TIMEOUT, idle_streams).await.context("an idle stream hangs")??;
     let feed = tokio::time::timeout(JOIN_TIMEOUT, feed).await.context("a reader of the feed hangs")???;
     tokio::time::timeout(JOIN_TIMEOUT, locks).await.context("a lock request hangs")???;
     tokio::time::timeout(JOIN_TIMEOUT, sign_ins).await.context("a sign-in hangs")???;
@@ -204,6 +208,7 @@ async fn thrash(
     println!("{coverage}");
     cluster.until_healthy().await?;
     feed.finish().await?;
+    idle_streams.finish(cluster).await?;
     relay_writer.finish().await?;
     journal.finish().await?;
     versions.finish().await?;
