@@ -7,6 +7,7 @@
 mod checks;
 mod corruption;
 mod disks;
+mod equal_appends;
 mod feed;
 mod history;
 mod idle_streams;
@@ -152,13 +153,17 @@ async fn thrash(
     let gateways = [connect_with_key().await?, connect_with_key().await?];
     let relay_writer = RelayedWriter::new(gateways, Arc::clone(run_state), rng.child(u64::MAX - 3)).await?;
     let sign_ins = SignInWorker { client: Client::connect(superuser.clone()).await?, provider: Arc::clone(provider) };
-    let has_mount = !skipped("the scans of the thrasher", &[no_mounts_here()]);
+    let has_mount = !skipped("the mounts of the thrasher", &[no_mounts_here()]);
     let mut scans = None;
+    let mut equal_appends = None;
     if has_mount {
         let mount = TestMount::start(cluster, &["-o", "allow_other"])?;
         let client = Client::connect(superuser.clone()).await?;
         let task = scans::run(client, mount.path().into(), Arc::clone(run_state), rng.child(u64::MAX - 4));
         scans = Some((tokio::spawn(task), mount));
+        let (client, mount) = (Client::connect(superuser.clone()).await?, TestMount::start(cluster, &[])?);
+        equal_appends =
+            Some(tokio::spawn(equal_appends::run(client, mount, Arc::clone(run_state), rng.child(u64::MAX - 7))));
     }
     let idle_streams = tokio::spawn(IdleStreams::run(Client::connect(superuser.clone()).await?, Arc::clone(run_state)));
     let (sampling, stop) = oneshot::channel();
@@ -204,6 +209,9 @@ async fn thrash(
     if let Some((task, mount)) = scans {
         tokio::time::timeout(JOIN_TIMEOUT, task).await.context("a scan hangs")???;
         mount.finish().await?;
+    }
+    if let Some(task) = equal_appends {
+        tokio::time::timeout(JOIN_TIMEOUT, task).await.context("an append hangs")???.finish().await?;
     }
     println!("{coverage}");
     cluster.until_healthy().await?;
