@@ -3,7 +3,7 @@
 import socket
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from typing import BinaryIO
 
 # RFC 9113, sections 3.4, 4.1 and 6.1.
@@ -54,6 +54,12 @@ class Relay:
         """Cancels the action, or waits for it if it is running."""
         with self._lock:
             self._action = None
+
+    @contextmanager
+    def holding(self) -> Iterator[None]:
+        """Holds all requests, as a partition does."""
+        with self._lock:
+            yield
 
     def close(self) -> None:
         self._listener.shutdown(socket.SHUT_RDWR)

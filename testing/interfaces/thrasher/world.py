@@ -221,9 +221,9 @@ class World(Cluster):
             self._addresses[role] = self.start_gateway(role, role, {"namenodes": [relay.address if relay else self._namenode]})
         return self._addresses[role]
 
-    def clear_losses(self) -> None:
+    def clear_losses(self, mounts: str = "mount-*/") -> None:
         """Takes the error with which a mount reports lost data to the next `fsync`, so that it does not reach another trial."""
-        for point in self.root.glob("mount-*/"):
+        for point in self.root.glob(mounts):
             descriptor = os.open(point, os.O_RDONLY)
             with suppress(OSError):
                 os.fsync(descriptor)

@@ -16,6 +16,7 @@ from .mirror import Mirror
 from .notifications import Notifications
 from .object_lock import ObjectLock
 from .quotas import Quotas
+from .races import Races
 from .readers import Readers
 from .revocations import Revocations
 from .scans import Scans
@@ -55,4 +56,5 @@ FEATURES: dict[str, type[Feature]] = {
     "revocations": Revocations,
     "feeds": Feeds,
     "notifications": Notifications,
+    "races": Races,
 }

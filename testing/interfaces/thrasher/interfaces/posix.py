@@ -1,6 +1,5 @@
 """System calls on a directory of this machine: the common part of the mounts and the reference."""
 
-import ctypes
 import errno
 import os
 import stat
@@ -8,13 +7,11 @@ import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from ..racer import PUNCH_HOLE, fallocate
 from ..tree import is_within, join
 from ..users import User
 from .base import Dialect, Interface, Listing, Pieces, Reader, Visibility, Writer, acl_entry
 
-_LIBC = ctypes.CDLL(None, use_errno=True)
-# FALLOC_FL_KEEP_SIZE | FALLOC_FL_PUNCH_HOLE
-PUNCH_HOLE = 0x03
 CREATE = os.O_WRONLY | os.O_CREAT | os.O_TRUNC
 
 
@@ -69,8 +66,7 @@ class Posix(Interface):
 
     def punch(self, path: str, offset: int, size: int) -> None:
         with self.opened(path, os.O_RDWR) as descriptor:
-            if _LIBC.fallocate(descriptor, PUNCH_HOLE, ctypes.c_int64(offset), ctypes.c_int64(size)) != 0:
-                raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+            fallocate(descriptor, PUNCH_HOLE, offset, size)
 
     def truncate(self, path: str, size: int) -> None:
         with self.opened(path, os.O_WRONLY) as descriptor:
