@@ -102,8 +102,6 @@ pub(super) struct FileTask {
     awaits_repair: bool,
     /// Whether at least one block has been finished.
     has_finished_block: bool,
-    /// The error from finishing the current block. It is kept because a pipeline can be finished only once.
-    end_fault: Option<Fault>,
     /// The state of deferred commits; `None` unless the stream is relayed.
     deferral: Option<CommitDeferral>,
     /// The flushes in progress in the current pipeline, oldest first, each with its ticket.
@@ -144,7 +142,6 @@ impl FileTask {
             registration: None,
             awaits_repair: false,
             has_finished_block: false,
-            end_fault: None,
             deferral: None,
             pending_flushes: VecDeque::new(),
         }
@@ -387,10 +384,7 @@ impl FileTask {
     /// Finishes the current block, if there is one.
     async fn finish_block(&mut self) -> Result<(), Fault> {
         let Some(pipeline) = &mut self.pipeline else { return Ok(()) };
-        if let Some(end_fault) = &self.end_fault {
-            return Err(end_fault.clone());
-        }
-        let finished_block = pipeline.finish().await.map_err(|error| self.end_fault.insert(fault(error)).clone())?;
+        let finished_block = pipeline.finish().await.map_err(fault)?;
         self.settings.slow_hop = pipeline.slow_hop();
         if finished_block.replicas.len() < self.settings.min_replicas {
             warn!(block = %finished_block.block, replicas = finished_block.replicas.len(), "a block was finished with too few replicas; it will be repaired");

@@ -53,7 +53,7 @@ pub(super) struct PipelineSettings {
 }
 
 /// The reason why writing a block cannot continue.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) enum PipelineError {
     /// The setup failed, or the block has a single generation. A new block on other datanodes may succeed.
     Setup(Failed),
@@ -109,6 +109,8 @@ pub(super) struct Pipeline {
     next_ticket: u64,
     flushed_ticket: Option<u64>,
     finished_block: Option<(ByteSize, Vec<StorageId>)>,
+    /// The error of a step. No event follows it, so a further step would wait forever.
+    failure: Option<PipelineError>,
 }
 
 impl Pipeline {
@@ -172,6 +174,7 @@ impl Pipeline {
             next_ticket: 0,
             flushed_ticket: None,
             finished_block: None,
+            failure: None,
         };
         pipeline.handle_input(Input::Start)?;
         Ok(pipeline)
@@ -275,6 +278,9 @@ impl Pipeline {
 
     /// Ends the block and waits until it is complete on every hop.
     pub(super) async fn finish(&mut self) -> Result<FinishedBlock, PipelineError> {
+        if let Some(failure) = &self.failure {
+            return Err(failure.clone());
+        }
         self.start_finish()?;
         loop {
             if let Some((length, replicas)) = self.finished_block.take() {
@@ -286,6 +292,10 @@ impl Pipeline {
 
     /// Waits for one event and applies it. This method is cancel safe.
     pub(super) async fn step(&mut self) -> Result<(), PipelineError> {
+        self.apply_next_event().await.inspect_err(|error| self.failure = Some(error.clone()))
+    }
+
+    async fn apply_next_event(&mut self) -> Result<(), PipelineError> {
         let deadline = self.machine.deadline().map(|deadline| self.started_at + deadline);
         let silent_since = self.machine.silent_since().map(|since| self.started_at + since);
         tokio::select! {
