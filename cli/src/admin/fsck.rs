@@ -69,7 +69,12 @@ impl ProblemCounts {
     fn add(&mut self, finding: &Found, protection: FindingProtection) {
         match finding {
             Found::Broken(_) => self.broken += 1,
-            Found::Block(block) if block.writing => {}
+            // An open block without visible bytes has nothing to lose.
+            Found::Block(block) if block.writing && block.length.get() == 0 => {}
+            Found::Block(block) if block.writing => {
+                self.missing += u64::from(block.live == 0);
+                self.under_replicated += u64::from((1..block.wanted).contains(&block.live));
+            }
             Found::Block(block) => {
                 let condition = protection.condition(block);
                 self.missing += u64::from(condition == BlockCondition::Missing);
@@ -410,14 +415,21 @@ mod tests {
     }
 
     #[test]
-    fn blocks_being_written_are_not_counted_as_problems() {
+    fn open_blocks_count_only_with_visible_bytes() {
         let mut counts = ProblemCounts::default();
-        counts.add(&Found::Block(CheckedBlock { writing: true, ..block(0, 0) }), FindingProtection::default());
+        counts.add(
+            &Found::Block(CheckedBlock { writing: true, length: ByteSize::ZERO, ..block(0, 0) }),
+            FindingProtection::default(),
+        );
         counts.add(&Found::Block(block(3, 0)), FindingProtection::default());
         assert!(counts.is_healthy());
         counts.add(&Found::Block(block(0, 1)), FindingProtection::default());
         counts.add(&Found::Block(block(1, 0)), FindingProtection::default());
         counts.add(&Found::Broken(String::new()), FindingProtection::default());
         assert_eq!(counts.line(), "1 broken invariant, 1 missing block, 1 under-replicated block, 1 damaged copy");
+        for live in [0, 2, 3] {
+            counts.add(&Found::Block(CheckedBlock { writing: true, ..block(live, 0) }), FindingProtection::default());
+        }
+        assert_eq!((counts.missing, counts.under_replicated), (2, 2));
     }
 }
