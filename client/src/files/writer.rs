@@ -162,10 +162,10 @@ impl FileWriter {
     ///
     /// # Errors
     ///
-    /// - [`Code::NoDatanodes`] if too few datanodes are available for a block, or remain in its pipeline.
-    /// - [`Code::QuotaExceeded`] if the file would exceed a quota.
-    /// - [`Code::LeaseLost`] if the lease was recovered or the file was deleted.
-    /// - [`Code::SessionExpired`] if the session has ended, which also ended the lease.
+    /// - [`Code::NoDatanodes`](types::Code::NoDatanodes) if too few datanodes are available for a block, or remain in its pipeline.
+    /// - [`Code::QuotaExceeded`](types::Code::QuotaExceeded) if the file would exceed a quota.
+    /// - [`Code::LeaseLost`](types::Code::LeaseLost) if the lease was recovered or the file was deleted.
+    /// - [`Code::SessionExpired`](types::Code::SessionExpired) if the session has ended, which also ended the lease.
     /// - For an atomic file, the errors of [`Client::create`].
     pub async fn write(&mut self, mut data: Bytes) -> Result<(), Error> {
         let running = self.ensure_task(data.len()).await?;
