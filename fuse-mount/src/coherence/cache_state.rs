@@ -180,6 +180,15 @@ pub(super) struct OpenFile {
     /// Whether it has too many names for directories to report its changes.
     pub(super) has_many_names: bool,
     pub(super) watch: FileWatch,
+    /// The threads that have received its attributes since its content changed, once for each reply; `None` when the kernel
+    /// has the new length (invariant 10).
+    pub(super) unconfirmed_length: Option<Vec<u32>>,
+}
+
+impl OpenFile {
+    pub(super) const fn new(actor: Actor, opened_at: u64, has_many_names: bool) -> Self {
+        Self { actor, opened_at, has_many_names, watch: FileWatch::None, unconfirmed_length: None }
+    }
 }
 
 /// The state of the watch that an open file needs if its directory does not cover it.
@@ -311,7 +320,7 @@ impl CacheState {
         }
         let is_long_lived = match attributes.kind {
             Kind::Directory => has_own_watch,
-            _ => attributes.links <= WATCHED_NAMES,
+            _ => attributes.links <= WATCHED_NAMES && !self.is_length_unconfirmed(inode),
         };
         if is_long_lived {
             self.record_long_lived(ticket, attributes, now);
@@ -326,7 +335,9 @@ impl CacheState {
         let inode = attributes.inode;
         let is_long_lived = match attributes.kind {
             Kind::Directory => self.is_current(inode, ticket),
-            _ => self.is_fresh(inode, ticket) && attributes.links <= WATCHED_NAMES,
+            _ => {
+                self.is_fresh(inode, ticket) && attributes.links <= WATCHED_NAMES && !self.is_length_unconfirmed(inode)
+            }
         };
         if is_long_lived {
             self.record_long_lived(ticket, attributes, now);

@@ -47,7 +47,9 @@ impl Coherence {
     }
 
     /// Invalidates attributes at once, and queues the notices for names and pages.
-    pub(super) fn invalidate(&self, Invalidations { attributes, names, pages }: Invalidations) {
+    pub(super) fn invalidate(&self, mut invalidations: Invalidations) {
+        self.state.lock().protect_lengths(&mut invalidations);
+        let Invalidations { attributes, names, pages } = invalidations;
         self.invalidate_kernel_attributes(attributes);
         self.notify(names.into_iter().chain(pages.into_iter().map(KernelNotice::Pages)));
     }

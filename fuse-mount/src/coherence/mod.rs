@@ -19,6 +19,7 @@
 //!    have long lifetimes, everything is invalidated.
 //! 8. A file that stays open is watched, through its directory or by itself. Otherwise it loses its pages each second.
 //! 9. When a lock call returns, the kernel has all earlier invalidations, and nothing older that is not watched.
+//! 10. A change of attributes does not keep the kernel from learning the new length of an open file.
 
 mod absent;
 mod cache_state;
@@ -28,6 +29,7 @@ mod events;
 mod invalidation;
 mod kernel_notice;
 mod lease;
+mod lengths;
 mod listing;
 mod local_changes;
 mod locator;

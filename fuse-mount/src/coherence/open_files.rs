@@ -64,9 +64,7 @@ impl Coherence {
         // The files of snapshots never change.
         if !client::is_in_snapshot(attributes.inode) {
             let mut state = self.lock();
-            let has_many_names = attributes.links > WATCHED_NAMES;
-            let file =
-                OpenFile { actor: actor.clone(), opened_at: state.clock, has_many_names, watch: FileWatch::None };
+            let file = OpenFile::new(actor.clone(), state.clock, attributes.links > WATCHED_NAMES);
             state.open_files.insert(attributes.inode, file);
         }
     }

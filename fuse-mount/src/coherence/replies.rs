@@ -71,14 +71,15 @@ impl Coherence {
         reply(PendingReply { coherence: self, state, ticket, age, directory, now });
     }
 
-    /// Calls `reply` with the lifetime of attributes that were requested at `ticket`.
+    /// Calls `reply` with the lifetime of attributes that `thread` requested at `ticket`.
     pub(crate) fn reply_attributes(
         self: &Arc<Self>,
-        ticket: CacheTicket,
+        (thread, ticket): (u32, CacheTicket),
         attributes: &Attributes,
         reply: impl FnOnce(Duration),
     ) {
         let mut state = self.lock();
+        state.count_attribute_request(attributes.inode, thread);
         if attributes.kind == Kind::Directory {
             self.ensure_watch(&mut state, attributes.inode);
             if let Some(metadata) = state.directory_metadata.get_mut(&attributes.inode) {
@@ -114,7 +115,7 @@ impl Coherence {
         inode: InodeId,
         name: Option<DentryKey>,
     ) -> Duration {
-        if self.short_ttl.is_zero() || ticket.0 < state.last_lock_grant {
+        if self.short_ttl.is_zero() || ticket.0 < state.last_lock_grant || state.is_length_unconfirmed(inode) {
             return Duration::ZERO;
         }
         let now = Instant::now();

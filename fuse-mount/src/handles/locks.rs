@@ -304,8 +304,10 @@ impl LockManager {
         self.coherence.invalidate_attributes(file.inode);
         tokio::time::timeout(self.timeout, self.coherence.catch_up()).await.map_err(|_| {
             warn!(inode = %file.inode, "failing a lock: a waiting request keeps the kernel's caches from being updated");
-            Errno::EIO.into()
-        })
+            FuseError::from(Errno::EIO)
+        })?;
+        self.coherence.raise_length(file.inode, file.length());
+        Ok(())
     }
 
     async fn acquire(

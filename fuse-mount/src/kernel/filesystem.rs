@@ -674,6 +674,9 @@ impl fuser::Filesystem for MountedFilesystem {
     }
 
     fn getxattr(&self, request: &Request, inode: INodeNo, name: &OsStr, size: u32, reply: ReplyXattr) {
+        if name.as_bytes() == types::acl::ACCESS_ACL {
+            self.coherence.record_acl_request(self.tree.ids.to_inode(inode));
+        }
         if let Some(errno) = self.tree.missing_xattr(inode, name.as_bytes()) {
             return reply.error(errno);
         }

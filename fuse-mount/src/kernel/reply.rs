@@ -301,9 +301,10 @@ impl MountedFilesystem {
         let ids = self.tree.ids;
         let coherence = self.coherence.clone();
         let ticket = coherence.ticket();
+        let thread = name.1.pid();
         self.respond(name, reply, operation, move |reply, attributes| {
             let attr = ids.attributes(&attributes);
-            coherence.reply_attributes(ticket, &attributes, |ttl| reply.attr(&ttl, &attr));
+            coherence.reply_attributes((thread, ticket), &attributes, |ttl| reply.attr(&ttl, &attr));
         });
     }
 

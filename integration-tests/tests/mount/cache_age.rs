@@ -1,10 +1,11 @@
 //! The caches of a mount stay current when notifications are missing or blocked, and after the grant of a lock.
 
-use std::fs::{self, File};
-use std::io::{BufRead as _, BufReader};
-use std::os::unix::fs::FileExt as _;
+use std::fs::{self, File, Permissions};
+use std::io::{BufRead as _, BufReader, Seek as _, SeekFrom};
+use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::thread;
 
 use anyhow::{Context as _, Result, ensure};
 use integration_tests::{ClusterOptions, SyncedFile, TestCluster, TestMount, journal_counts, until};
@@ -100,6 +101,49 @@ async fn lock_file_guards_other_files() -> Result<()> {
         for mount in mounts {
             mount.finish().await?;
         }
+    }
+    cluster.finish(&[]).await
+}
+
+/// Lets two descriptors take turns at changing the length under a lock. The file grows and shrinks.
+fn pass_lengths(files: &[File; 2]) -> Result<()> {
+    let mut expected = 0;
+    for (round, mut file) in (1..=400).zip(files.iter().cycle()) {
+        file.lock()?;
+        let end = file.seek(SeekFrom::End(0))?;
+        ensure!(end == expected, "the end is at {end} instead of {expected} in round {round}");
+        expected = round * 37 % 101;
+        file.set_len(expected)?;
+        file.unlock()?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn length_is_current_after_a_lock_while_the_mode_changes() -> Result<()> {
+    if crate::skipped("length_is_current_after_a_lock_while_the_mode_changes") {
+        return Ok(());
+    }
+    let cluster = small_cluster().await?;
+    let mounts = [TestMount::start(&cluster, LONG_LIFETIME)?, TestMount::start(&cluster, LONG_LIFETIME)?];
+    let paths = mounts.each_ref().map(|mount| mount.path().join("file"));
+    fs::write(&paths[0], "")?;
+    for (mount, path) in mounts.iter().zip(&paths) {
+        until_cached(mount, path)?;
+    }
+    let other_mount = TestMount::start(&cluster, &[])?;
+    let path = other_mount.path().join("file");
+    let open = |path: &Path| File::options().write(true).open(path);
+    let files = [open(&paths[0])?, open(&paths[1])?];
+    thread::scope(|scope| {
+        let rounds = scope.spawn(move || pass_lengths(&files));
+        for mode in [0o600, 0o644].into_iter().cycle().take_while(|_| !rounds.is_finished()) {
+            fs::set_permissions(&path, Permissions::from_mode(mode))?;
+        }
+        rounds.join().expect("the rounds do not panic")
+    })?;
+    for mount in mounts.into_iter().chain([other_mount]) {
+        mount.finish().await?;
     }
     cluster.finish(&[]).await
 }

@@ -478,9 +478,7 @@ fn caches_are_kept_but_not_used_without_a_lease() {
 }
 
 fn open(state: &mut CacheState, inode: InodeId) {
-    let file =
-        OpenFile { actor: Actor::default(), opened_at: state.clock, has_many_names: false, watch: FileWatch::None };
-    state.open_files.insert(inode, file);
+    state.open_files.insert(inode, OpenFile::new(Actor::default(), state.clock, false));
 }
 
 /// Checks invariant 8.
@@ -532,4 +530,32 @@ fn invalidation_after_a_recent_reply_is_repeated_until_the_next_lookup() {
     assert_eq!(repetitions(&mut state), [0; 3]);
     state.apply_change(change(&["f"], &[]));
     assert_eq!(repetitions(&mut state), [0; 3], "the reply is old");
+}
+
+/// Checks invariant 10.
+#[test]
+fn attributes_are_neither_cached_nor_invalidated_until_a_thread_has_the_new_length() {
+    let mut state = state_watching(&[DIRECTORY]);
+    let ticket = now(&state);
+    grant(&mut state, ticket, &key("f"), &file());
+    open(&mut state, FILE);
+    let invalidates_attributes = |state: &mut CacheState, content: bool| {
+        let mut invalidations = state.apply_change(change(&[], &[(FILE, content)]));
+        state.protect_lengths(&mut invalidations);
+        invalidations.attributes == [FILE]
+    };
+    let is_cached = |state: &mut CacheState, thread: u32| {
+        state.count_attribute_request(FILE, thread);
+        state.grant_attributes(now(state), &file(), Instant::now())
+    };
+    assert!(invalidates_attributes(&mut state, true));
+    assert_eq!([1, 2, 3, 1, 1].map(|thread| is_cached(&mut state, thread)), [false; 5]);
+    assert!(!invalidates_attributes(&mut state, false));
+    let ticket = now(&state);
+    assert_eq!(grant(&mut state, ticket, &key("f"), &file()), (true, false));
+    assert!(is_cached(&mut state, 1));
+    assert!(invalidates_attributes(&mut state, false));
+    assert!(is_cached(&mut state, 2));
+    assert!(invalidates_attributes(&mut state, true));
+    assert_eq!((0..1000).find(|thread| is_cached(&mut state, *thread)), Some(64), "the record is bounded");
 }
