@@ -1,6 +1,7 @@
 //! Notifications of the changes that other clients make.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
 use proto::v1;
@@ -125,6 +126,12 @@ impl Watcher {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Returns the time to leave between two calls of [`Self::sync`]. It is one second, and up to a minute if more than
+    /// a thousand clients watch and the leader has asked for that.
+    pub fn probe_interval(&self) -> Duration {
+        self.metadata().watching().probe_interval()
     }
 
     /// Removes and returns the events that have arrived, without waiting.

@@ -363,8 +363,9 @@ impl NamenodeConnection {
     fn handle_replies(&mut self, batch: v1::ReplyBatch) {
         let now = Instant::now();
         let mut is_behind = false;
-        if let Some((leader_channels, changes)) = self.leader_channels.as_ref().zip(batch.changes) {
-            leader_channels.watching.handle_changes(changes);
+        if let Some(leader_channels) = &self.leader_channels {
+            leader_channels.watching.set_probe_interval(batch.probe_interval_ms);
+            batch.changes.into_iter().for_each(|changes| leader_channels.watching.handle_changes(changes));
         }
         for reply in batch.replies {
             match self.operations.reply(reply, now) {

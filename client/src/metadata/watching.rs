@@ -11,6 +11,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 
 use nonpoison::{Mutex, MutexGuard};
 use proto::v1;
@@ -23,6 +25,9 @@ use super::open_blocks::OpenBlockRegistry;
 
 /// The maximum number of inodes, names and children with pending changes for one watcher.
 const MAX_PENDING: usize = 4096;
+/// The limits of the time between two probes of the leader, in milliseconds. The upper one suffices for 60,000 mounts.
+const MIN_PROBE_INTERVAL_MS: u32 = 1000;
+const MAX_PROBE_INTERVAL_MS: u32 = 60_000;
 
 /// A notification of changes that other clients made to watched inodes.
 ///
@@ -72,6 +77,8 @@ pub(crate) struct ClientWatches {
     pub(crate) locked_files: LockedFiles,
     /// The watches that keep a directory from being delegated to another client.
     pub(crate) wanted: LeaderRequests,
+    /// The interval that the leader has last asked for.
+    probe_interval_ms: AtomicU32,
 }
 
 /// A bounded set of directories for which the leader has sent a request. Excess requests are dropped, because the
@@ -168,6 +175,15 @@ pub(crate) enum WatcherPoll {
 }
 
 impl ClientWatches {
+    pub(crate) fn set_probe_interval(&self, milliseconds: u32) {
+        self.probe_interval_ms.store(milliseconds, Ordering::Relaxed);
+    }
+
+    pub(crate) fn probe_interval(&self) -> Duration {
+        let milliseconds = self.probe_interval_ms.load(Ordering::Relaxed);
+        Duration::from_millis(milliseconds.clamp(MIN_PROBE_INTERVAL_MS, MAX_PROBE_INTERVAL_MS).into())
+    }
+
     /// Returns the user on whose behalf `inode` is watched, unless that is the client's own user.
     pub(crate) fn principal(&self, inode: InodeId) -> Option<v1::Principal> {
         self.state().principals.get(&inode).cloned()

@@ -13,10 +13,8 @@ use tracing::{debug, info};
 use super::Coherence;
 use crate::model::clock::time_since_boot;
 
-const PROBE_INTERVAL: Duration = Duration::from_secs(1);
-/// The time after the sending of an answered probe for which the caches are valid. It leaves the next probe one second,
-/// after which the client also gives up on a namenode.
-const LEASE_TIME: Duration = Duration::from_secs(2);
+/// The time by which the lease outlasts the sending of the next probe. After it, the client also gives up on a namenode.
+const REPLY_TIME: Duration = Duration::from_secs(1);
 
 /// The task that renews the lease while the caches are in use.
 pub(super) struct LeaseKeeper {
@@ -52,11 +50,11 @@ impl LeaseKeeper {
     async fn probe_until_idle(&mut self) {
         let mut used_at = time_since_boot();
         // Caches that were kept while idle survive if the first probe is answered in time.
-        self.expires_at = Some(used_at + LEASE_TIME);
+        self.expires_at = Some(self.lease_end(used_at));
         loop {
             let sent_at = time_since_boot();
             self.probe(sent_at).await;
-            let pause = (sent_at + PROBE_INTERVAL).saturating_sub(time_since_boot());
+            let pause = (sent_at + self.watcher.probe_interval()).saturating_sub(time_since_boot());
             self.expire_during(tokio::time::sleep(pause)).await;
             let Some(coherence) = self.coherence.upgrade() else { return };
             let mut state = coherence.state.lock();
@@ -75,11 +73,16 @@ impl LeaseKeeper {
         if let Err(error) = self.expire_during(watcher.sync()).await {
             return debug!(%error, "cannot renew the lease of the caches");
         }
-        let expires_at = sent_at + LEASE_TIME;
+        let expires_at = self.lease_end(sent_at);
         let Some(coherence) = self.coherence.upgrade().filter(|_| time_since_boot() < expires_at) else { return };
         drop(coherence.apply_arrived_events());
         coherence.state.lock().has_lease_lapsed = false;
         self.expires_at = Some(expires_at);
+    }
+
+    /// Returns the time until which the caches are valid if a probe that was sent at `sent_at` is answered.
+    fn lease_end(&self, sent_at: Duration) -> Duration {
+        sent_at + self.watcher.probe_interval() + REPLY_TIME
     }
 
     /// Waits for `future`, and expires the lease if its time comes meanwhile.

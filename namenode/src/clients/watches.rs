@@ -10,6 +10,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use namespace::changes::InodeChange;
 use nonpoison::{Mutex, MutexGuard};
@@ -22,6 +23,8 @@ pub(crate) const MAX_WATCHES_PER_STREAM: usize = 1 << 16;
 const MAX_PENDING_CHANGES: usize = 4096;
 /// The maximum number of changes in one event. They fit in a message even if all names have 255 bytes.
 const MAX_CHANGES_PER_EVENT: usize = 1024;
+/// The probes a second that all streams with watches may send together. At 0.12 ms each, they stay below a fifth of a core.
+const MAX_PROBE_RATE: u32 = 1000;
 
 /// A notification that a stream sends to its client.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,6 +60,8 @@ struct WatchRegistry {
 pub(crate) struct Watches {
     registry: Mutex<WatchRegistry>,
     count: AtomicUsize,
+    /// The number of streams with at least one watch.
+    watching_streams: AtomicUsize,
 }
 
 impl Watches {
@@ -67,6 +72,11 @@ impl Watches {
     /// Returns whether any inode is watched.
     pub(crate) fn has_watches(&self) -> bool {
         self.count.load(Ordering::SeqCst) > 0
+    }
+
+    /// Returns the shortest time between two probes of each stream with watches that keeps all within [`MAX_PROBE_RATE`].
+    pub(crate) fn probe_interval(&self) -> Duration {
+        Duration::from_secs(self.watching_streams.load(Ordering::Relaxed) as u64) / MAX_PROBE_RATE
     }
 
     pub(crate) fn is_watched(&self, inode: InodeId) -> bool {
@@ -86,6 +96,7 @@ impl Watches {
     pub(crate) fn stream_closed(&self, stream: u64) {
         let mut registry = self.registry();
         let Some(watches) = registry.streams.remove(&stream) else { return };
+        self.watching_streams.fetch_sub(usize::from(!watches.inodes.is_empty()), Ordering::Relaxed);
         for inode in watches.inodes {
             self.remove_from_index(&mut registry, stream, inode);
         }
@@ -111,6 +122,7 @@ impl Watches {
         if watches.inodes.len() >= MAX_WATCHES_PER_STREAM {
             return false;
         }
+        self.watching_streams.fetch_add(usize::from(watches.inodes.is_empty()), Ordering::Relaxed);
         watches.inodes.insert(inode);
         registry.by_inode.entry(inode).or_default().insert(stream);
         self.count.fetch_add(1, Ordering::SeqCst);
@@ -119,7 +131,9 @@ impl Watches {
 
     pub(crate) fn unwatch(&self, stream: u64, inode: InodeId) {
         let mut registry = self.registry();
-        if registry.streams.get_mut(&stream).is_some_and(|watches| watches.inodes.remove(&inode)) {
+        let Some(watches) = registry.streams.get_mut(&stream) else { return };
+        if watches.inodes.remove(&inode) {
+            self.watching_streams.fetch_sub(usize::from(watches.inodes.is_empty()), Ordering::Relaxed);
             self.remove_from_index(&mut registry, stream, inode);
         }
     }

@@ -112,3 +112,13 @@ fn taken_events_cover_everything_until_the_watches_are_restored() {
     assert_eq!(watches.take_events(watcher), [Event::Everything]);
     assert_eq!(watches.take_events(watcher), []);
 }
+
+#[test]
+fn probe_interval_of_the_leader_is_limited() {
+    let watches = ClientWatches::default();
+    let intervals = [0, 5000, u32::MAX].map(|milliseconds| {
+        watches.set_probe_interval(milliseconds);
+        watches.probe_interval().as_secs()
+    });
+    assert_eq!(intervals, [1, 5, 60]);
+}

@@ -92,3 +92,19 @@ fn watches_per_stream_are_limited() {
     assert!(!watches.watch(1, InodeId::new(MAX_WATCHES_PER_STREAM as u64)));
     assert!(watches.watch(1, InodeId::new(0)), "an existing watch must not count against the limit");
 }
+
+#[test]
+fn probe_interval_follows_the_number_of_streams_with_watches() {
+    let watches = Watches::default();
+    let inodes = [InodeId::new(7), InodeId::new(8)];
+    (0..9000).for_each(|stream| watches.stream_opened(stream, Arc::default()));
+    for (stream, inode) in (0..8000).flat_map(|stream| inodes.map(|inode| (stream, inode))) {
+        assert!(watches.watch(stream, inode));
+    }
+    (0..9000).for_each(|stream| watches.unwatch(stream, inodes[0]));
+    assert_eq!(watches.probe_interval(), Duration::from_secs(8));
+    (0..2000).for_each(|stream| watches.unwatch(stream, inodes[1]));
+    assert_eq!(watches.probe_interval(), Duration::from_secs(6));
+    (0..9000).for_each(|stream| watches.stream_closed(stream));
+    assert_eq!(watches.probe_interval(), Duration::ZERO);
+}

@@ -212,7 +212,9 @@ impl ClientStream {
         send_result
     }
 
-    pub(super) async fn send(&self, batch: v1::ReplyBatch) -> Result<(), StreamEnd> {
+    pub(super) async fn send(&self, mut batch: v1::ReplyBatch) -> Result<(), StreamEnd> {
+        batch.probe_interval_ms =
+            self.service.clients.watches.probe_interval().as_millis().try_into().unwrap_or(u32::MAX);
         match tokio::time::timeout(SEND_TIMEOUT, self.channel.replies.send(Ok(batch))).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) => Err(StreamEnd::Disconnected),
