@@ -70,3 +70,11 @@ async fn blocks_and_stripes_keep_their_racks_while_leaders_change() -> Result<()
     }
     fleet.command("admin fsck").await.map(drop)
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn more_than_a_thousand_mounts_probe_less_often() -> Result<()> {
+    let mut fleet = Fleet::start(FleetOptions { rack: 1, mounts: 1250, ..options(3) }).await?;
+    let probes = fleet.run(Scenario::Probes).await?;
+    ensure!(probes["seconds between two probes of a mount"] == 1.25, "{probes:?}");
+    Ok(())
+}

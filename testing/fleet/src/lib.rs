@@ -4,6 +4,7 @@
 //! racks, and the leader's counts must agree with it. See docs/operations/scale.md.
 
 mod datanode;
+mod mounts;
 mod namenodes;
 mod options;
 mod orders;

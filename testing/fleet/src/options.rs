@@ -35,6 +35,9 @@ pub struct FleetOptions {
     /// Client sessions, each with one operation in ten seconds, of which 95 % are reads
     #[arg(long, default_value_t = 0)]
     pub sessions: usize,
+    /// Mounts of the scenario `probes`
+    #[arg(long, default_value_t = 10_000)]
+    pub mounts: usize,
     /// Seconds between two heartbeats of an idle datanode
     #[arg(long, default_value_t = 1)]
     pub heartbeat: u64,

@@ -33,6 +33,8 @@ pub enum Scenario {
     Drain,
     /// All namenodes are killed and restarted
     ColdStart,
+    /// Mounts are in use, and probe the leader
+    Probes,
 }
 
 impl Fleet {
@@ -48,6 +50,7 @@ impl Fleet {
             Scenario::Removal => self.remove().await,
             Scenario::Drain => self.drain().await,
             Scenario::ColdStart => self.cold_start().await,
+            Scenario::Probes => self.measure_probes().await,
         };
         result.with_context(|| format!("{scenario:?}, after {:?}", self.measurements))?;
         self.finish().await

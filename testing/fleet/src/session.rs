@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 use tonic::transport::Channel;
-use types::{BlockId, ClusterLevel};
+use types::{BlockId, ClusterLevel, InodeId};
 
 use crate::orders::block_id;
 use crate::table::{BLOCK_LENGTH, REPLICAS, ReplicaTable, volume_of};
@@ -26,6 +26,8 @@ pub(crate) struct SimulatedSession {
     operations: mpsc::Sender<v1::OpBatch>,
     replies: Streaming<v1::ReplyBatch>,
     sequence: u64,
+    /// The time between two probes that the leader has last asked for.
+    probe_interval: Duration,
 }
 
 fn place(path: &str) -> Option<v1::Where> {
@@ -51,7 +53,7 @@ impl SimulatedSession {
         let (operations, batches) = mpsc::channel(1);
         operations.send(v1::OpBatch { hello: Some(hello), ops: Vec::new() }).await?;
         let replies = MetadataClient::new(channel).stream(ReceiverStream::new(batches)).await?.into_inner();
-        let mut session = Self { operations, replies, sequence: 0 };
+        let mut session = Self { operations, replies, sequence: 0, probe_interval: Duration::ZERO };
         session.call(0, Kind::OpenSession(v1::OpenSession { client: "fleet".to_owned() })).await?;
         Ok(session)
     }
@@ -62,6 +64,7 @@ impl SimulatedSession {
         loop {
             let mut batch = self.replies.message().await?.context("the stream has ended")?;
             ensure!(batch.not_leader.is_none(), "the namenode is not the leader");
+            self.probe_interval = Duration::from_millis(batch.probe_interval_ms.into());
             match batch.replies.pop().and_then(|reply| reply.result) {
                 Some(ReplyResult::Error(error)) => bail!("{}", error.message),
                 Some(result) => return Ok(result),
@@ -102,6 +105,16 @@ impl SimulatedSession {
         Ok(ids)
     }
 
+    pub(crate) async fn watch_root(&mut self) -> Result<()> {
+        self.call(0, Kind::Watch(v1::Watch { inode: InodeId::ROOT.get() })).await.map(drop)
+    }
+
+    /// Probes the leader, and returns the time until the next probe that it asks for.
+    pub(crate) async fn probe(&mut self) -> Result<Duration> {
+        self.call(0, Kind::KeepAlive(v1::KeepAlive {})).await?;
+        Ok(self.probe_interval)
+    }
+
     /// Reads and writes until the stream fails.
     async fn work(mut self, index: usize, table: &Mutex<ReplicaTable>) -> Result<()> {
         let path = format!("/sessions/{index}");
@@ -121,10 +134,15 @@ impl SimulatedSession {
     }
 }
 
+/// Returns a client's offset in a period. The golden ratio spreads any number of clients evenly.
+pub(crate) fn phase(index: usize, period: Duration) -> Duration {
+    period.mul_f64((index as f64 * 0.618_034 + 0.1).fract())
+}
+
 /// Keeps one session busy. After a change of the leader it opens another, and leaves the old one to expire.
 pub(crate) async fn keep_busy(index: usize, namenodes: Vec<Channel>, table: Arc<Mutex<ReplicaTable>>) {
     for channel in namenodes.iter().cycle() {
-        tokio::time::sleep(OPERATION_INTERVAL.mul_f64((index as f64 * 0.618_034 + 0.1).fract())).await;
+        tokio::time::sleep(phase(index, OPERATION_INTERVAL)).await;
         if let Ok(session) = SimulatedSession::open(channel.clone()).await
             && session.work(index, &table).await.is_err()
         {

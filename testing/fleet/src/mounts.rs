@@ -1,0 +1,71 @@
+//! Simulated mounts in use, which probe the leader to renew the lease of their caches.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use nonpoison::Mutex;
+use tokio::task::JoinSet;
+use tonic::transport::Endpoint;
+
+use crate::session::{SimulatedSession, phase};
+use crate::site::Fleet;
+
+/// The time over which the mounts start, and that over which their cost is measured.
+const PERIOD: Duration = Duration::from_secs(10);
+/// A mount never probes more often than this.
+const MIN_PROBE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// What all mounts together have done.
+#[derive(Debug, Default, Clone, Copy)]
+struct MountActivity {
+    started: usize,
+    probes: usize,
+    last_interval: Duration,
+}
+
+async fn run_mount(index: usize, leader: Endpoint, activity: &Mutex<MountActivity>) -> Result<()> {
+    tokio::time::sleep(phase(index, PERIOD)).await;
+    let mut session = SimulatedSession::open(leader.connect().await?).await?;
+    session.watch_root().await?;
+    activity.lock().started += 1;
+    loop {
+        let interval = session.probe().await?.max(MIN_PROBE_INTERVAL);
+        {
+            let mut activity = activity.lock();
+            activity.probes += 1;
+            activity.last_interval = interval;
+        }
+        tokio::time::sleep(interval).await;
+    }
+}
+
+impl Fleet {
+    /// Starts the mounts, each with its own connection, and measures their probes. Their sessions are left to expire.
+    pub(crate) async fn measure_probes(&mut self) -> Result<()> {
+        self.measure_idle().await?;
+        let leader = &self.namenodes.endpoints[self.namenodes.leader().await?.0];
+        let activity = Arc::new(Mutex::new(MountActivity::default()));
+        let mut mounts = JoinSet::new();
+        for index in 0..self.options.mounts {
+            let (leader, activity, table) = (leader.clone(), activity.clone(), self.table.clone());
+            mounts.spawn(async move {
+                let failure = run_mount(index, leader, &activity).await.err();
+                table.lock().violations.extend(failure.map(|error| format!("mount {index}: {error:#}")));
+            });
+        }
+        self.wait_for_zero("mounts have not started", |_| self.options.mounts - activity.lock().started).await?;
+        // A mount learns the final interval from its next probe.
+        tokio::time::sleep(PERIOD).await;
+        let watch = self.begin()?;
+        activity.lock().probes = 0;
+        tokio::time::sleep(PERIOD).await;
+        let MountActivity { probes, last_interval, .. } = *activity.lock();
+        ensure!(probes > 0, "no mount has probed");
+        self.record_cost("probes", probes, watch)?;
+        let cpu_seconds = self.measurements["probes: CPU µs for each"] * probes as f64 / 1e6;
+        self.record("probes: % of a core", 100.0 * cpu_seconds / self.measurements["probes: seconds"]);
+        self.record("seconds between two probes of a mount", last_interval.as_secs_f64());
+        Ok(())
+    }
+}
