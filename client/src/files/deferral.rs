@@ -58,6 +58,17 @@ impl Client {
         deferral.sync(&self.0.metadata, inode).await.map_err(|fault| Error::new("sync", inode, fault))
     }
 
+    /// Like [`Self::sync_changes`], for a program that may share this client with others: a loss that it returns also fails
+    /// the next call of `sync_changes`.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`Self::sync_changes`].
+    pub async fn sync_file_changes(&self, file: InodeId) -> Result<(), Error> {
+        let Some(deferral) = self.0.metadata.deferral() else { return Ok(()) };
+        deferral.sync_file(&self.0.metadata, file).await.map_err(|fault| Error::new("sync", file, fault))
+    }
+
     /// Returns the delegated directories that have lost changes since the last call, each with the number lost.
     pub fn take_lost_changes(&self) -> Vec<(InodeId, usize)> {
         self.0.metadata.deferral().map(|deferral| deferral.take_lost_changes()).unwrap_or_default()

@@ -302,9 +302,15 @@ impl Deferral {
     /// yet. The error is returned only once.
     #[boxed(Sync)]
     pub(crate) async fn sync(&self, metadata: &Metadata, inode: InodeId) -> Result<(), Fault> {
-        let last_change = self.state().queue.last_change();
-        self.flush(metadata, last_change).await?;
+        self.commit_queued(metadata).await?;
         self.state().queue.take_loss(inode).map_or(Ok(()), Err)
+    }
+
+    /// Like [`Self::sync`], but a loss also fails the next call of that function.
+    #[boxed(Sync)]
+    pub(crate) async fn sync_file(&self, metadata: &Metadata, inode: InodeId) -> Result<(), Fault> {
+        self.commit_queued(metadata).await?;
+        self.state().queue.take_file_loss(inode).map_or(Ok(()), Err)
     }
 
     pub(crate) fn take_lost_changes(&self) -> Vec<(InodeId, usize)> {

@@ -327,7 +327,7 @@ impl FileTable {
             return Err(Errno::EIO.into());
         }
         let flush_result = self.check_flush(handle, file.sync()).await;
-        let commit_result = self.client.sync_changes(file.inode).await.map_err(FuseError::from);
+        let commit_result = self.client.sync_file_changes(file.inode).await.map_err(FuseError::from);
         let barrier_result = self.write_back.losses().file_barrier(file.inode).map_err(FuseError::from);
         // The errors of the barrier take precedence, because they are the cause of the others.
         commit_result.and(barrier_result).and(flush_result).and(open_file.write_sessions.take_loss(file))

@@ -217,6 +217,7 @@ async fn revoked_mount_overwrites_nothing_and_reports_loss() -> Result<()> {
     }
     let mut cluster = small_cluster().await?;
     let mut mount = TestMount::start(&cluster, DEFERRING)?;
+    fs::write(mount.path().join("other"), "")?;
     let root = run_steps(mount.path(), 1)?.join("a");
     // Open the directory now, because resolving its path may need the namenode.
     let directory = File::open(&root)?;
@@ -229,6 +230,11 @@ async fn revoked_mount_overwrites_nothing_and_reports_loss() -> Result<()> {
     cluster.spawn("nn1")?;
     cluster.ashlar(&["fs", "mkdir", "/1/a/name"])?;
     mount.resume()?;
+    let other_file = File::open(mount.path().join("other"))?;
+    ensure!(other_file.sync_all().is_err(), "the first sync of any file must report the loss");
+    other_file.sync_all()?;
+    drop(other_file);
+    ensure!(File::open(mount.path())?.sync_all().is_err(), "another file's sync must not hide the loss from a barrier");
     let error = directory.sync_all().err().context("fsync must report the loss")?;
     drop(directory);
     ensure!(error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error()), "{error}");

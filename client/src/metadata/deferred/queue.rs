@@ -76,8 +76,10 @@ pub(super) struct DeferredQueue {
     /// Inodes whose removal is queued.
     removed: HashSet<InodeId>,
     losses: BTreeMap<InodeId, Arc<Fault>>,
-    /// The last loss, until a sync of any inode has reported it.
+    /// The last loss, until a barrier has reported it.
     unreported_loss: Option<Arc<Fault>>,
+    /// Whether the sync of a file has failed since that loss.
+    has_failed_a_file_sync: bool,
     /// The numbers of lost changes by delegated directory, until they are taken.
     losses_by_directory: BTreeMap<InodeId, usize>,
     lost_count: usize,
@@ -206,6 +208,7 @@ impl DeferredQueue {
         self.lost_count += count;
         if count > 0 {
             self.unreported_loss = Some(fault);
+            self.has_failed_a_file_sync = false;
             if self.losses_by_directory.len() < MAX_LOSSES {
                 *self.losses_by_directory.entry(InodeId::new(directory)).or_default() += count;
             }
@@ -222,10 +225,17 @@ impl DeferredQueue {
         }
     }
 
-    /// Returns a loss of this inode, or else any loss that no sync has reported.
+    /// Returns a loss of this inode, or else any loss that no barrier has reported.
     pub(super) fn take_loss(&mut self, inode: InodeId) -> Option<Fault> {
         let unreported_loss = self.unreported_loss.take();
         self.notify_observer();
+        self.losses.remove(&inode).or(unreported_loss).map(Fault::ChangeLost)
+    }
+
+    /// Returns a loss of this file, or else any loss that no sync has reported. The next barrier still fails.
+    pub(super) fn take_file_loss(&mut self, inode: InodeId) -> Option<Fault> {
+        let is_first = !std::mem::replace(&mut self.has_failed_a_file_sync, true);
+        let unreported_loss = self.unreported_loss.clone().filter(|_| is_first);
         self.losses.remove(&inode).or(unreported_loss).map(Fault::ChangeLost)
     }
 
@@ -263,6 +273,10 @@ mod tests {
         assert_eq!(reported(), [false]);
         queue.push(session, modification());
         queue.fail(Fault::SessionLost);
+        assert_eq!(
+            [6, 6, 5, 5].map(|file| queue.take_file_loss(InodeId::new(file)).is_some()),
+            [true, false, true, false]
+        );
         assert_eq!(reported(), [true]);
         assert!(queue.take_loss(InodeId::ROOT).is_some());
         assert_eq!(reported(), [false]);
