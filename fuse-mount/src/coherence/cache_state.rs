@@ -7,12 +7,13 @@ use std::time::Instant;
 use client::{Attributes, Entry, Kind};
 use tracing::debug;
 use types::{InodeId, WATCHED_NAMES};
-use write_back::{Actor, CacheTicket};
+use write_back::CacheTicket;
 
 use super::absent::ExpiringDentries;
 use super::change_log::ChangeLog;
 use super::dentry_key::DentryKey;
 use super::kernel_notice::KernelNotice;
+use super::open_file_state::OpenFile;
 use super::own::OwnDirectories;
 use super::prefetched::PrefetchedEntries;
 use super::recent::NoXattrCache;
@@ -168,45 +169,6 @@ pub(super) struct TrackedInode {
     is_directory: bool,
     /// The clock when this mount last began or ended a change of its attributes.
     last_local_change: u64,
-}
-
-/// A file that has a handle.
-#[derive(Debug)]
-pub(super) struct OpenFile {
-    /// The user who opened it first, and on whose behalf it is watched.
-    pub(super) actor: Actor,
-    /// The clock when it got its first handle.
-    pub(super) opened_at: u64,
-    /// Whether it has too many names for directories to report its changes.
-    pub(super) has_many_names: bool,
-    pub(super) watch: FileWatch,
-    /// The threads that have received its attributes since its content changed, once for each reply; `None` when the kernel
-    /// has the new length (invariant 10).
-    pub(super) unconfirmed_length: Option<Vec<u32>>,
-}
-
-impl OpenFile {
-    pub(super) const fn new(actor: Actor, opened_at: u64, has_many_names: bool) -> Self {
-        Self { actor, opened_at, has_many_names, watch: FileWatch::None, unconfirmed_length: None }
-    }
-}
-
-/// The state of the watch that an open file needs if its directory does not cover it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum FileWatch {
-    None,
-    /// The watch is requested from this time on.
-    Due(Instant),
-    Requested,
-    Active,
-    /// The file has no name, and cannot be watched. Temporary files keep their pages all the same.
-    Removed,
-}
-
-impl FileWatch {
-    pub(super) const fn is_registered(self) -> bool {
-        matches!(self, Self::Requested | Self::Active)
-    }
 }
 
 #[derive(Debug, Clone, Copy)]

@@ -35,6 +35,7 @@ mod local_changes;
 mod locator;
 mod notice_queue;
 mod notices;
+mod open_file_state;
 mod open_files;
 mod own;
 mod prefetch;

@@ -9,8 +9,9 @@ use tracing::debug;
 use types::{Code, InodeId, WATCHED_NAMES};
 use write_back::Actor;
 
-use super::cache_state::{CacheState, FileWatch, OpenFile};
+use super::cache_state::CacheState;
 use super::invalidation::Invalidations;
+use super::open_file_state::{FileWatch, OpenFile};
 use super::{Coherence, SHORT_LIFETIME};
 
 /// The maximum number of watched files. With the directories, it stays below the namenode's limit for one client.

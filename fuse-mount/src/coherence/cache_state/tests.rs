@@ -2,9 +2,11 @@ use std::time::Duration;
 
 use client::{Changed, ChangedChild};
 use types::{ByteSize, Timestamp};
+use write_back::Actor;
 
 use super::*;
 use crate::coherence::invalidation::Invalidations;
+use crate::coherence::open_file_state::FileWatch;
 
 const DIRECTORY: InodeId = InodeId::new(7);
 const FILE: InodeId = InodeId::new(8);
