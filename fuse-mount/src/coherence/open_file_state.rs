@@ -1,4 +1,4 @@
-//! What the model of the kernel's caches records about an open file.
+//! The state of an open file in the model of the kernel's caches.
 
 use std::time::Instant;
 
