@@ -16,7 +16,7 @@ const PERIOD: Duration = Duration::from_secs(10);
 /// A mount never probes more often than this.
 const MIN_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What all mounts together have done.
+/// The counters that all mounts share.
 #[derive(Debug, Default, Clone, Copy)]
 struct MountActivity {
     started: usize,
