@@ -25,6 +25,7 @@ pub(crate) struct ObservedGauges {
     pub(crate) clients_with_kept_writes: Gauge,
     pub(crate) clients_with_lost_writes: Gauge,
     pub(crate) files_with_stuck_locks: Gauge,
+    pub(crate) probe_interval: Gauge<f64, std::sync::atomic::AtomicU64>,
 }
 
 /// The Raft state and the disk of this member.
@@ -106,6 +107,8 @@ impl ObservedGauges {
         registry.register("clients_with_lost_writes", help, self.clients_with_lost_writes.clone());
         let help = "Files whose lock delegation is not returned after a recall (leader)";
         registry.register("files_with_stuck_locks", help, self.files_with_stuck_locks.clone());
+        let help = "Time that mounts are asked to leave between two probes (leader)";
+        registry.register("probe_interval_seconds", help, self.probe_interval.clone());
         registry.register("datanodes", "Datanodes, as this member sees them", self.contents.datanodes.clone());
         registry.register(
             "scanned_blocks",
