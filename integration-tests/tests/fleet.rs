@@ -76,5 +76,6 @@ async fn more_than_a_thousand_mounts_probe_less_often() -> Result<()> {
     let mut fleet = Fleet::start(FleetOptions { rack: 1, mounts: 1250, ..options(3) }).await?;
     let probes = fleet.run(Scenario::Probes).await?;
     ensure!(probes["seconds between two probes of a mount"] == 1.25, "{probes:?}");
+    ensure!(probes["seconds that the leader asks for"] == 1.25, "{probes:?}");
     Ok(())
 }
