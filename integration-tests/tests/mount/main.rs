@@ -23,6 +23,7 @@ mod lock_refresh;
 mod locks;
 mod mappings;
 mod old_files;
+mod open_file_acl;
 mod outage;
 mod partitions;
 mod personal;

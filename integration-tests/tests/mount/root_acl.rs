@@ -8,10 +8,10 @@ use rustix::io::Errno;
 use crate::requests::count_requests;
 use crate::shared::{ANN, run_as};
 
-const ACCESS_ACL: &str = "system.posix_acl_access";
+pub(crate) const ACCESS_ACL: &str = "system.posix_acl_access";
 
 /// Returns an ACL in the format of Linux that grants `uid` nothing, and all others everything.
-fn acl_without(uid: u32) -> Vec<u8> {
+pub(crate) fn acl_without(uid: u32) -> Vec<u8> {
     let entry = |tag: u32, rights: u32, id: u32| [tag | (rights << 16), id];
     let all = |tag| entry(tag, 7, u32::MAX);
     let entries = [all(0x01), entry(0x02, 0, uid), all(0x04), all(0x10), all(0x20)];
