@@ -1,6 +1,7 @@
 //! The life cycle of a mount: mounting, handover and unmounting.
 
 use std::io;
+use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -136,7 +137,7 @@ impl Mount {
         let (session, keeper) =
             run_blocking(move || connect(filesystem, &mount_point, config, succession)).await.map_err(mount_error)?;
         let is_resumable = keeper.is_some();
-        coherence.set_notifier(session.notifier());
+        coherence.set_notifier(session.notifier(), session.as_fd().try_clone_to_owned().map_err(mount_error)?);
         if let Err(error) = read_ahead::raise(point) {
             tracing::debug!(%error, "cannot raise the read-ahead of the kernel");
         }

@@ -8,20 +8,25 @@ use std::time::Instant;
 
 use client::{Event, Watcher};
 use nonpoison::MutexGuard;
+use types::InodeId;
 
-use super::Coherence;
 use super::invalidation::Invalidations;
 use super::kernel_notice::KernelNotice;
+use super::{CacheTicket, Coherence};
 
 impl Coherence {
     /// Waits until the kernel caches nothing that was replaced before the grant of a lock (invariant 9). The leader has
     /// sent those notifications before the grant. A request that blocks an invalidated inode delays this.
-    pub(crate) async fn catch_up(&self) {
+    ///
+    /// `length` is that of the locked file, requested after the grant and at `ticket`.
+    pub(crate) async fn catch_up(&self, locked_file: InodeId, length: u64, ticket: CacheTicket) {
         let overflow_ends_at = {
             // A concurrent grant finds no entries left, and must then find their notices.
             let _order = self.apply_arrived_events();
             let (invalidations, overflow_ends_at) = self.lock().invalidate_unwatched(Instant::now());
             self.invalidate(invalidations);
+            let growth = self.lock().growth_notices(locked_file, length, ticket);
+            self.notify(growth);
             overflow_ends_at
         };
         self.flush_notices().await;

@@ -11,6 +11,8 @@ pub(super) enum KernelNotice {
     /// Invalidates a changed name that was granted the short lifetime, if any.
     UntrackedName(DentryKey),
     Pages(InodeId),
+    /// Raises the length of a file to at least this value.
+    Length(InodeId, u64),
     /// Invalidates an evicted name and the attributes of its inode.
     Evicted(DentryKey, InodeId),
     /// Ends the watch of a directory. It is queued after the directory's invalidations (invariant 4).

@@ -4,12 +4,12 @@
 //! that caused the request then continues with the old length. So after a change of the content, attributes get no
 //! lifetime until the kernel has applied a reply, and other changes need no invalidation meanwhile.
 
-use tracing::debug;
 use types::InodeId;
 
-use super::Coherence;
 use super::cache_state::CacheState;
 use super::invalidation::Invalidations;
+use super::kernel_notice::KernelNotice;
+use super::{CacheTicket, Coherence};
 
 /// The number of replies to one thread of which the kernel has applied at least one. A change of the content is followed by two
 /// invalidations, and each can discard one reply.
@@ -46,6 +46,21 @@ impl CacheState {
         }
     }
 
+    /// Returns the notices that raise the length of a locked file to `length`, which was requested at `ticket`. Unlike a
+    /// reply, they cannot be discarded, so they also work while other clients write. Linux has no such way to shrink a file.
+    pub(super) fn growth_notices(&mut self, inode: InodeId, length: u64, ticket: CacheTicket) -> Vec<KernelNotice> {
+        let Some(file) = self.open_files.get_mut(&inode) else { return Vec::new() };
+        let known_until = file.growth_known_until;
+        file.growth_known_until = known_until.max(ticket.0);
+        if self.last_full_invalidation <= known_until
+            && !self.content_changes.has_changed(inode, CacheTicket(known_until))
+        {
+            return Vec::new();
+        }
+        // The kernel may treat the new range as a hole, and fill the rest of a cached page with zeros.
+        vec![KernelNotice::Length(inode, length), KernelNotice::Pages(inode)]
+    }
+
     fn confirm_length(&mut self, inode: InodeId) {
         if let Some(file) = self.open_files.get_mut(&inode) {
             file.unconfirmed_length = None;
@@ -58,16 +73,5 @@ impl Coherence {
     /// invalidation may be omitted.
     pub(crate) fn record_acl_request(&self, inode: InodeId) {
         self.state.lock().confirm_length(inode);
-    }
-
-    /// Raises the kernel's length of a file to at least `length`. Unlike a reply, this cannot be discarded, so it also
-    /// works while other clients write. Linux has no such notification for a file that has shrunk.
-    pub(crate) fn raise_length(&self, inode: InodeId, length: u64) {
-        // Without data, the notification locks no page and thus waits for no request.
-        if let Some(notifier) = self.notifier.get()
-            && let Err(error) = notifier.store(self.ids.to_kernel(inode), length, &[])
-        {
-            debug!(%inode, %error, "cannot raise a length in the kernel");
-        }
     }
 }

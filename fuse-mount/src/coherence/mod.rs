@@ -19,7 +19,8 @@
 //!    have long lifetimes, everything is invalidated.
 //! 8. A file that stays open is watched, through its directory or by itself. Otherwise it loses its pages each second.
 //! 9. When a lock call returns, the kernel has all earlier invalidations, and nothing older that is not watched.
-//! 10. A change of attributes does not keep the kernel from learning the new length of an open file.
+//! 10. A change of attributes does not keep the kernel from learning the new length of an open file. When a lock call returns,
+//!     the kernel knows of the growth of that file.
 
 mod absent;
 mod cache_state;
@@ -29,6 +30,7 @@ mod events;
 mod invalidation;
 mod kernel_notice;
 mod lease;
+mod length_notice;
 mod lengths;
 mod listing;
 mod local_changes;
@@ -46,6 +48,7 @@ mod scans;
 mod short_lived;
 mod watches;
 
+use std::os::fd::OwnedFd;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
@@ -95,6 +98,8 @@ pub(crate) struct Coherence {
     watch_decided: Notify,
     runtime: tokio::runtime::Handle,
     notifier: OnceLock<Notifier>,
+    /// The connection of `notifier`, for the notice that it cannot send.
+    connection: OnceLock<OwnedFd>,
     notices: NoticeSenders,
     /// Held from the taking of an event until its notices are queued. It is locked before `state`.
     event_order: Mutex<()>,
@@ -126,6 +131,7 @@ impl Coherence {
             watch_decided: Notify::new(),
             runtime: tokio::runtime::Handle::current(),
             notifier: OnceLock::new(),
+            connection: OnceLock::new(),
             notices: NoticeSenders::default(),
             event_order: Mutex::default(),
             lease_wanted: Arc::default(),
@@ -149,7 +155,8 @@ impl Coherence {
     }
 
     /// Sets the channel for invalidations. Must be called before the first request is served.
-    pub(crate) fn set_notifier(&self, notifier: Notifier) {
+    pub(crate) fn set_notifier(&self, notifier: Notifier, connection: OwnedFd) {
+        self.connection.get_or_init(|| connection);
         self.notifier.get_or_init(|| notifier);
     }
 

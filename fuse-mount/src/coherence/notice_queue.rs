@@ -27,17 +27,19 @@ pub(super) struct NoticeBatch {
     sequence: u64,
     names: HashSet<DentryKey>,
     evicted: Vec<(DentryKey, InodeId)>,
+    length: Option<(InodeId, u64)>,
     pages: Option<InodeId>,
     unwatch: Option<InodeId>,
 }
 
 impl NoticeBatch {
-    /// Removes and returns the notices. The end of a watch is the last one (invariant 4).
+    /// Removes and returns the notices. A length precedes the pages, and the end of a watch is last (invariant 4).
     pub(super) fn drain(&mut self) -> impl Iterator<Item = KernelNotice> {
         let names = self.names.drain().map(KernelNotice::Name);
         let evicted = self.evicted.drain(..).map(|(key, inode)| KernelNotice::Evicted(key, inode));
         names
             .chain(evicted)
+            .chain(self.length.take().map(|(inode, length)| KernelNotice::Length(inode, length)))
             .chain(self.pages.take().map(KernelNotice::Pages))
             .chain(self.unwatch.take().map(KernelNotice::Unwatch))
     }
@@ -67,6 +69,7 @@ impl NoticeQueue {
                 }
             }
             KernelNotice::Pages(inode) => self.batch(Lane::Inode(inode)).pages = Some(inode),
+            KernelNotice::Length(inode, length) => self.batch(Lane::Inode(inode)).length = Some((inode, length)),
             KernelNotice::Evicted(key, inode) => self.batch(Lane::Evictions).evicted.push((key, inode)),
             KernelNotice::Unwatch(directory) => self.batch(Lane::Inode(directory)).unwatch = Some(directory),
         }
@@ -80,7 +83,15 @@ impl NoticeQueue {
             if !self.busy.contains(&lane) {
                 self.ready.push_back(lane);
             }
-            NoticeBatch { lane, sequence, names: HashSet::new(), evicted: Vec::new(), pages: None, unwatch: None }
+            NoticeBatch {
+                lane,
+                sequence,
+                names: HashSet::new(),
+                evicted: Vec::new(),
+                length: None,
+                pages: None,
+                unwatch: None,
+            }
         })
     }
 

@@ -2,6 +2,7 @@
 
 use std::ffi::OsStr;
 use std::io;
+use std::os::fd::AsFd as _;
 use std::os::unix::ffi::OsStrExt as _;
 
 use fuser::{INodeNo, Notifier};
@@ -11,6 +12,7 @@ use tracing::debug;
 
 use super::Coherence;
 use super::kernel_notice::KernelNotice;
+use super::length_notice::raise_length;
 use super::notice_queue::{NoticeBatch, NoticeQueue};
 
 /// The maximum number of threads that send notices, and thus of blocked inodes that delay no others.
@@ -96,6 +98,10 @@ impl Coherence {
                 expire_dentry(notifier, ids.to_kernel(key.directory), OsStr::from_bytes(&key.name))
             }
             KernelNotice::Pages(inode) => notifier.inval_inode(ids.to_kernel(*inode), 0, 0),
+            KernelNotice::Length(inode, length) => {
+                let connection = self.connection.get().expect("it is set before the notifier");
+                raise_length(connection.as_fd(), ids.to_kernel(*inode), *length)
+            }
             KernelNotice::Evicted(key, inode) => {
                 let result = expire_dentry(notifier, ids.to_kernel(key.directory), OsStr::from_bytes(&key.name));
                 self.state.lock().pending_evictions -= 1;

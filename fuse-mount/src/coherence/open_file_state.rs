@@ -17,11 +17,20 @@ pub(super) struct OpenFile {
     /// The threads that have received its attributes since its content changed, once for each reply; `None` when the kernel
     /// has the new length (invariant 10).
     pub(super) unconfirmed_length: Option<Vec<u32>>,
+    /// The clock up to which lock grants have passed its growth to the kernel.
+    pub(super) growth_known_until: u64,
 }
 
 impl OpenFile {
     pub(super) const fn new(actor: Actor, opened_at: u64, has_many_names: bool) -> Self {
-        Self { actor, opened_at, has_many_names, watch: FileWatch::None, unconfirmed_length: None }
+        Self {
+            actor,
+            opened_at,
+            has_many_names,
+            watch: FileWatch::None,
+            unconfirmed_length: None,
+            growth_known_until: opened_at,
+        }
     }
 }
 

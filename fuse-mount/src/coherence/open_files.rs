@@ -15,7 +15,7 @@ use super::open_file_state::{FileWatch, OpenFile};
 use super::{Coherence, SHORT_LIFETIME};
 
 /// The maximum number of watched files. With the directories, it stays below the namenode's limit for one client.
-const MAX_FILE_WATCHES: usize = 1 << 15;
+pub(super) const MAX_FILE_WATCHES: usize = 1 << 15;
 /// The delay before a refused watch is requested again.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 

@@ -293,6 +293,7 @@ impl LockManager {
 
     /// Makes the changes of the previous lock holder visible, in all files: a lock file guards others.
     async fn refresh(&self, file: &BufferedFile, actor: &Actor) -> Result<(), FuseError> {
+        let ticket = self.coherence.ticket();
         // This comes first, because a leader of 0.4.0 may send notifications just after the grant.
         match actor.client(&self.client).lstat(file.inode).await.map_err(FuseError::from) {
             Ok(attributes) => drop(file.update_attributes(attributes)),
@@ -302,12 +303,10 @@ impl LockManager {
         }
         // The kernel requests them before the next read, and drops its pages if the file has changed.
         self.coherence.invalidate_attributes(file.inode);
-        tokio::time::timeout(self.timeout, self.coherence.catch_up()).await.map_err(|_| {
+        tokio::time::timeout(self.timeout, self.coherence.catch_up(file.inode, file.length(), ticket)).await.map_err(|_| {
             warn!(inode = %file.inode, "failing a lock: a waiting request keeps the kernel's caches from being updated");
             FuseError::from(Errno::EIO)
-        })?;
-        self.coherence.raise_length(file.inode, file.length());
-        Ok(())
+        })
     }
 
     async fn acquire(

@@ -1,21 +1,25 @@
 //! The caches of a mount stay current when notifications are missing or blocked, and after the grant of a lock.
 
 use std::fs::{self, File, Permissions};
-use std::io::{BufRead as _, BufReader, Seek as _, SeekFrom};
+use std::io::{self, BufRead as _, BufReader, Seek as _, SeekFrom};
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread;
 
 use anyhow::{Context as _, Result, ensure};
 use integration_tests::{ClusterOptions, SyncedFile, TestCluster, TestMount, journal_counts, until};
+use serde_json::Value;
 
 use crate::coherence::until_cached;
+use crate::shared::ANN;
 
 /// A lifetime that no test outlasts, so that only an invalidation can end a wait.
 const LONG_LIFETIME: &[&str] = &["-o", "attr_timeout=1h"];
 /// The longest lifetime with which a mount watches no directory.
 const NO_WATCHES: &[&str] = &["-o", "attr_timeout=1s"];
+const DEFERRED_CHANGES: &[&str] = &["-o", "attr_timeout=1h,durability=fsync"];
 
 async fn small_cluster() -> Result<TestCluster> {
     TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await
@@ -48,8 +52,8 @@ async fn cached_name_is_invalidated_when_the_leader_hangs() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn blocked_lookup_delays_no_other_directory() -> Result<()> {
-    if crate::skipped("blocked_lookup_delays_no_other_directory") {
+async fn blocked_lookup_delays_locks_but_no_other_directory() -> Result<()> {
+    if crate::skipped("blocked_lookup_delays_locks_but_no_other_directory") {
         return Ok(());
     }
     let mut cluster = small_cluster().await?;
@@ -59,6 +63,7 @@ async fn blocked_lookup_delays_no_other_directory() -> Result<()> {
         fs::create_dir_all(writer.path().join(directory))?;
         until_cached(&mount, &mount.path().join(directory))?;
     }
+    File::create(mount.path().join("lock"))?;
     let mut log = SyncedFile::create(&writer.path().join("db/log"))?;
     log.write_into_journal(&cluster).await?;
     // Without its writer and its only datanode, the journal cannot be recovered. The lookup waits for that, and holds the
@@ -71,11 +76,17 @@ async fn blocked_lookup_delays_no_other_directory() -> Result<()> {
     cluster.ashlar(&["fs", "mv", "/job/running", "/job/done"])?;
     let marker = mount.path().join("job/running");
     until("the change in the other directory is visible", async || Ok(!marker.try_exists()?)).await?;
-    ensure!(lookup.try_wait()?.is_none(), "the lookup must still be waiting");
+    let mut holder = Command::new("flock").arg(mount.path().join("lock")).arg("true").spawn()?;
+    until("the cluster has granted the lock", async || {
+        let sessions: Vec<Value> = serde_json::from_str(&cluster.ashlar(&["admin", "session", "ls", "--json"])?)?;
+        Ok(sessions.iter().any(|session| session["locks"] != 0))
+    })
+    .await?;
+    ensure!(lookup.try_wait()?.is_none() && holder.try_wait()?.is_none(), "the lookup and the lock must be waiting");
     cluster.spawn("dn1")?;
     ensure!(lookup.wait()?.success());
-    let blocked_name = mount.path().join("db/old");
-    until("the blocked invalidation follows", async || Ok(!blocked_name.try_exists()?)).await?;
+    ensure!(holder.wait()?.success());
+    ensure!(!mount.path().join("db/old").try_exists()?, "the blocked invalidation must precede the lock");
     mount.finish().await?;
     cluster.finish(&[]).await
 }
@@ -86,7 +97,7 @@ async fn lock_file_guards_other_files() -> Result<()> {
         return Ok(());
     }
     let cluster = small_cluster().await?;
-    for (name, options) in [("watched", LONG_LIFETIME), ("unwatched", NO_WATCHES)] {
+    for (name, options) in [("watched", LONG_LIFETIME), ("unwatched", NO_WATCHES), ("deferred", DEFERRED_CHANGES)] {
         let mounts = [TestMount::start(&cluster, options)?, TestMount::start(&cluster, options)?];
         fs::create_dir(mounts[0].path().join(name))?;
         fs::write(mounts[0].path().join(name).join("counter"), "0")?;
@@ -105,40 +116,37 @@ async fn lock_file_guards_other_files() -> Result<()> {
     cluster.finish(&[]).await
 }
 
-/// Lets two descriptors take turns at changing the length under a lock. The file grows and shrinks.
-fn pass_lengths(files: &[File; 2]) -> Result<()> {
-    let mut expected = 0;
+/// Lets two descriptors take turns at setting the length to that of their round, under a lock.
+fn pass_lengths(files: &[File; 2], length_in_round: fn(u64) -> u64) -> Result<()> {
+    let mut expected = length_in_round(0);
     for (round, mut file) in (1..=400).zip(files.iter().cycle()) {
         file.lock()?;
         let end = file.seek(SeekFrom::End(0))?;
         ensure!(end == expected, "the end is at {end} instead of {expected} in round {round}");
-        expected = round * 37 % 101;
+        expected = length_in_round(round);
         file.set_len(expected)?;
         file.unlock()?;
     }
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn length_is_current_after_a_lock_while_the_mode_changes() -> Result<()> {
-    if crate::skipped("length_is_current_after_a_lock_while_the_mode_changes") {
-        return Ok(());
-    }
+/// Runs [`pass_lengths`] on two mounts, while a third one calls `disturb` without the lock.
+async fn pass_lengths_beside(length_in_round: fn(u64) -> u64, disturb: fn(&File) -> io::Result<()>) -> Result<()> {
     let cluster = small_cluster().await?;
     let mounts = [TestMount::start(&cluster, LONG_LIFETIME)?, TestMount::start(&cluster, LONG_LIFETIME)?];
     let paths = mounts.each_ref().map(|mount| mount.path().join("file"));
-    fs::write(&paths[0], "")?;
+    File::create(&paths[0])?.set_len(length_in_round(0))?;
     for (mount, path) in mounts.iter().zip(&paths) {
         until_cached(mount, path)?;
     }
     let other_mount = TestMount::start(&cluster, &[])?;
-    let path = other_mount.path().join("file");
     let open = |path: &Path| File::options().write(true).open(path);
     let files = [open(&paths[0])?, open(&paths[1])?];
     thread::scope(|scope| {
-        let rounds = scope.spawn(move || pass_lengths(&files));
-        for mode in [0o600, 0o644].into_iter().cycle().take_while(|_| !rounds.is_finished()) {
-            fs::set_permissions(&path, Permissions::from_mode(mode))?;
+        let file = open(&other_mount.path().join("file"))?;
+        let rounds = scope.spawn(move || pass_lengths(&files, length_in_round));
+        while !rounds.is_finished() {
+            disturb(&file)?;
         }
         rounds.join().expect("the rounds do not panic")
     })?;
@@ -146,6 +154,26 @@ async fn length_is_current_after_a_lock_while_the_mode_changes() -> Result<()> {
         mount.finish().await?;
     }
     cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn length_is_current_after_a_lock_while_the_mode_changes() -> Result<()> {
+    if crate::skipped("length_is_current_after_a_lock_while_the_mode_changes") {
+        return Ok(());
+    }
+    let change_mode = |file: &File| {
+        [0o600, 0o644].into_iter().try_for_each(|mode| file.set_permissions(Permissions::from_mode(mode)))
+    };
+    // The file grows and shrinks.
+    pass_lengths_beside(|round| round * 37 % 101, change_mode).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn growth_is_visible_after_a_lock_while_the_content_changes() -> Result<()> {
+    if crate::skipped("growth_is_visible_after_a_lock_while_the_content_changes") {
+        return Ok(());
+    }
+    pass_lengths_beside(|round| round + 1, |file| file.write_all_at(b"x", 0).and_then(|()| file.sync_all())).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -162,12 +190,13 @@ for version in [b'0', b'1', b'2']:
         time.sleep(0.01)
     print(flush=True)";
     let cluster = small_cluster().await?;
-    let mounts = [TestMount::start(&cluster, &[])?, TestMount::start(&cluster, NO_WATCHES)?];
+    let mounts =
+        [TestMount::start(&cluster, &[])?, TestMount::start(&cluster, &["-o", "attr_timeout=1s,allow_other"])?];
     let file = File::create(mounts[0].path().join("file"))?;
     let write = |version: &[u8]| file.write_all_at(version, 0).and_then(|()| file.sync_all());
     write(b"0")?;
     let mut python = Command::new("python3");
-    python.args(["-c", script]).arg(mounts[1].path().join("file"));
+    python.args(["-c", script, "file"]).current_dir(mounts[1].path()).uid(ANN).gid(ANN);
     let mut reader = python.arg(integration_tests::DEADLINE.as_secs().to_string()).stdout(Stdio::piped()).spawn()?;
     let mut seen_versions = BufReader::new(reader.stdout.take().context("stdout is piped")?).lines();
     // The first change precedes the watch of the file, and the second follows it.

@@ -7,6 +7,7 @@ use write_back::Actor;
 use super::*;
 use crate::coherence::invalidation::Invalidations;
 use crate::coherence::open_file_state::FileWatch;
+use crate::coherence::open_files::MAX_FILE_WATCHES;
 
 const DIRECTORY: InodeId = InodeId::new(7);
 const FILE: InodeId = InodeId::new(8);
@@ -560,4 +561,38 @@ fn attributes_are_neither_cached_nor_invalidated_until_a_thread_has_the_new_leng
     assert!(is_cached(&mut state, 2));
     assert!(invalidates_attributes(&mut state, true));
     assert_eq!((0..1000).find(|thread| is_cached(&mut state, *thread)), Some(64), "the record is bounded");
+}
+
+/// Checks invariant 8.
+#[test]
+fn open_files_beyond_the_limit_of_watches_lose_their_pages() {
+    let mut state = state_watching(&[]);
+    (0..=MAX_FILE_WATCHES as u64).for_each(|index| open(&mut state, InodeId::new(100 + index)));
+    let time = Instant::now();
+    state.sweep_open_files(time);
+    let sweep = state.sweep_open_files(time);
+    assert_eq!((sweep.to_watch.len(), sweep.to_invalidate.len()), (MAX_FILE_WATCHES, 1));
+    state.open_files.remove(&sweep.to_watch[0].0);
+    assert_eq!(state.sweep_open_files(time).to_watch, [(sweep.to_invalidate[0], Actor::default())]);
+}
+
+/// Checks invariant 10.
+#[test]
+fn lock_grant_raises_the_length_until_it_includes_all_changes() {
+    let mut state = state_watching(&[DIRECTORY]);
+    let before_change = now(&state);
+    grant(&mut state, before_change, &key("f"), &file());
+    open(&mut state, FILE);
+    assert_eq!(state.growth_notices(FILE, 5, before_change), [], "an unchanged file keeps its pages");
+    state.apply_change(change(&[], &[(FILE, true)]));
+    let after_change = now(&state);
+    for (length, ticket) in [(5, before_change), (9, after_change)] {
+        assert_eq!(
+            state.growth_notices(FILE, length, ticket),
+            [KernelNotice::Length(FILE, length), KernelNotice::Pages(FILE)]
+        );
+    }
+    assert_eq!(state.growth_notices(FILE, 9, after_change), []);
+    state.invalidate_all();
+    assert_eq!(state.growth_notices(FILE, 9, after_change).len(), 2, "a change may have been missed");
 }
