@@ -23,6 +23,7 @@
 //!     is withdrawn before a message lets another member lead.
 
 mod core;
+mod entry_requests;
 mod execute;
 mod group;
 mod lease;
@@ -37,9 +38,8 @@ mod tests;
 mod timeouts;
 mod write;
 
-use namespace::command::Request;
-
 pub use crate::core::{Core, CoreOutput, CoreSettings, CoreStartError, StageProgress};
+pub use entry_requests::{ENTRY_REQUESTS, EntryRequests};
 pub use execute::{Committed, ExecuteError, Executed, ProposalReplies, Waiter, execute, execute_watched};
 pub use group::{ChangeError, Group, GroupMember, MembershipChange};
 pub use lease::ReadPermit;
@@ -47,11 +47,6 @@ pub use log::{LogAppend, LogContents, LogError, LogStore};
 pub use manifest::{AppliedState, Manifest, ManifestFile};
 pub use storage::Snapshots;
 pub use write::{LogWrite, LogWriteBatch};
-
-/// The maximum number of requests that are batched into one entry.
-pub const ENTRY_REQUESTS: usize = 512;
-/// The approximate maximum size of the requests that are batched into one entry, in bytes.
-pub const ENTRY_BYTES: usize = 256 << 10;
 
 /// The reason why a proposal or a read was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,10 +62,10 @@ pub enum RaftRefusal {
     NotFinalized,
 }
 
-/// Requests that are applied consecutively in one entry: at most [`ENTRY_REQUESTS`], of about [`ENTRY_BYTES`] in total.
+/// Requests that are applied consecutively in one entry.
 #[derive(Debug)]
 pub struct Proposal<P> {
-    pub requests: Vec<Request>,
+    pub requests: EntryRequests,
     /// Identifies the caller. It is returned with the committed entry or with a refusal.
     pub ticket: P,
 }

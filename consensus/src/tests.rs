@@ -1,10 +1,12 @@
-//! Test doubles for the log store and the snapshot provider.
+//! Test doubles for the log store and the snapshot provider, and sample requests.
 
 use std::time::Duration;
 
+use namespace::command::{OpenSession, Request};
 use nonpoison::Mutex;
 use protobuf::Message as _;
 use raft::eraftpb::Entry;
+use types::Timestamp;
 
 use crate::{LogAppend, LogContents, LogError, LogStore, Manifest, Snapshots};
 
@@ -58,5 +60,18 @@ impl LogStore for FixedLog {
     fn reset(&self, _: u64, _: u64) -> Result<(), LogError> {
         self.0.lock().clear();
         Ok(())
+    }
+}
+
+/// Returns a request with `payload` bytes of text.
+pub(crate) fn request(payload: usize) -> Request {
+    Request {
+        time: Timestamp::from_nanos(1),
+        origin: None,
+        command: OpenSession { client: "x".repeat(payload), owner: None }.into(),
+        principal: None,
+        relay: None,
+        encryption: None,
+        precondition: None,
     }
 }

@@ -62,7 +62,7 @@ use crate::leader::{LeaderEvent, LeaderStatus};
 use crate::member::failure::FailureReporter;
 use crate::metrics::NamenodeMetrics;
 use crate::queue::Sender;
-use crate::state::raft::{NewPeerQueues, ProposalResults, RaftRefusal, SnapshotFetch};
+use crate::state::raft::{EntryRequests, NewPeerQueues, ProposalResults, RaftRefusal, SnapshotFetch};
 
 pub(crate) use access::{AccessControl, trusted_users};
 pub(crate) use local::LocalEndpoint;
@@ -122,27 +122,29 @@ impl ServiceContext {
         read.map_err(|error| Status::internal(error.to_string()))?.map_err(|error| Status::internal(error.to_string()))
     }
 
-    /// Proposes commands without a session or a principal, and waits for their results.
+    /// Proposes commands without a session or a principal, and waits for their results. If they need several log
+    /// entries, the first ones may have been applied despite a refusal.
     async fn propose(&self, commands: Vec<Command>) -> Result<ProposalResults, RaftRefusal> {
-        let (sender, receiver) = tokio::sync::oneshot::channel();
         let time = wall_clock();
-        let requests = commands
-            .into_iter()
-            .map(|command| Request {
-                time,
-                origin: None,
-                command,
-                principal: None,
-                relay: None,
-                encryption: None,
-                precondition: None,
-            })
-            .collect();
-        self.state.raft.propose(requests, Box::new(move |result| drop(sender.send(result))));
-        match tokio::time::timeout(PROPOSAL_TIMEOUT, receiver).await {
-            Ok(result) => result.unwrap_or(Err(RaftRefusal::NotLeader)),
-            Err(_) => Err(RaftRefusal::Unknown),
+        let requests = commands.into_iter().map(|command| Request {
+            time,
+            origin: None,
+            command,
+            principal: None,
+            relay: None,
+            encryption: None,
+            precondition: None,
+        });
+        let mut results = ProposalResults { applied: 0, outcomes: Vec::new() };
+        for requests in EntryRequests::split(requests) {
+            let (sender, receiver) = tokio::sync::oneshot::channel();
+            self.state.raft.propose(requests, Box::new(move |result| drop(sender.send(result))));
+            let reply = tokio::time::timeout(PROPOSAL_TIMEOUT, receiver).await.map_err(|_| RaftRefusal::Unknown)?;
+            let ProposalResults { applied, outcomes } = reply.unwrap_or(Err(RaftRefusal::NotLeader))?;
+            results.applied = applied;
+            results.outcomes.extend(outcomes);
         }
+        Ok(results)
     }
 }
 

@@ -47,7 +47,6 @@ use crate::MAX_LABEL;
 use crate::settings::NamenodeSettings;
 
 pub(crate) use attributes::spread_of;
-pub(crate) use content::size;
 pub(crate) use datanodes::{
     RecoveryOffer, ReportedReplica, StripeFailure, TaskOutcome, bad_replica, heartbeat, node_row, service, suspect,
     task_outcome,

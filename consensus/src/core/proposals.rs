@@ -1,16 +1,12 @@
 //! Batches requests into log entries, and matches committed entries with their waiters.
 
-use namespace::command::{
-    AdoptStripe, Command, Delete, DropUnlisted, Exchange, KeepMargin, Mkdir, PutInline, RemoveXattr, Rename,
-    ReplicasDeleted, Request, SetAttr, SetQuota, SetXattr,
-};
 use namespace::log::LogEntryBatch;
 use raft::eraftpb::{Entry, EntryType};
 use tracing::debug;
 
 use super::{Core, CoreOutput, announce};
 use crate::execute::{Committed, Waiter};
-use crate::{ENTRY_BYTES, ENTRY_REQUESTS, Proposal, RaftRefusal};
+use crate::{EntryRequests, Proposal, RaftRefusal};
 
 /// The maximum number of proposed requests that are not committed yet. Further proposals are refused as busy.
 const MAX_PENDING_REQUESTS: usize = 1 << 16;
@@ -56,26 +52,21 @@ impl<P, R> Core<P, R> {
             self.outputs.extend(refusals);
             return;
         }
-        let mut batch = LogEntryBatch::default();
-        let mut bytes = 0;
+        let mut batch = EntryRequests::default();
         let mut waiters = Vec::new();
-        for proposal in proposals {
-            if self.pending_requests + batch.requests.len() >= MAX_PENDING_REQUESTS {
-                self.outputs.push(CoreOutput::Refused(proposal.ticket, RaftRefusal::Busy));
+        for Proposal { requests, ticket } in proposals {
+            if self.pending_requests + batch.as_slice().len() >= MAX_PENDING_REQUESTS {
+                self.outputs.push(CoreOutput::Refused(ticket, RaftRefusal::Busy));
                 continue;
             }
-            let size = proposal.requests.iter().map(estimated_size).sum::<usize>();
-            let requests = batch.requests.len() + proposal.requests.len();
-            if !batch.requests.is_empty() && (requests > ENTRY_REQUESTS || bytes + size > ENTRY_BYTES) {
-                self.propose_entry(std::mem::take(&mut batch), std::mem::take(&mut waiters));
-                bytes = 0;
+            if !batch.has_room_for(&requests) {
+                self.propose_entry(std::mem::take(&mut batch).into(), std::mem::take(&mut waiters));
             }
-            bytes += size;
-            waiters.push(Waiter { requests: proposal.requests.len(), ticket: proposal.ticket });
-            batch.requests.extend(proposal.requests);
+            waiters.push(Waiter { requests: requests.as_slice().len(), ticket });
+            batch.append(requests);
         }
-        if !batch.requests.is_empty() {
-            self.propose_entry(batch, waiters);
+        if !waiters.is_empty() {
+            self.propose_entry(batch.into(), waiters);
         }
     }
 
@@ -127,31 +118,4 @@ impl<P, R> Core<P, R> {
         self.outputs.extend(tickets.map(|ticket| CoreOutput::Refused(ticket, RaftRefusal::NotLeader)));
         self.pending_requests = 0;
     }
-}
-
-/// Estimates the encoded size of a request in bytes. Only fields that can be large are counted individually.
-fn estimated_size(request: &Request) -> usize {
-    const OVERHEAD: usize = 160;
-    let groups = request.principal.as_ref().map_or(0, |principal| 5 * principal.groups.len());
-    OVERHEAD
-        + groups
-        + match &request.command {
-            Command::PutInline(PutInline { content, destination, .. }) => content.len() + destination.place.path.len(),
-            Command::Mkdir(Mkdir { place, .. })
-            | Command::Delete(Delete { place, .. })
-            | Command::SetAttr(SetAttr { place, .. })
-            | Command::SetQuota(SetQuota { place, .. }) => place.path.len(),
-            Command::Rename(Rename { from, to, .. }) | Command::Exchange(Exchange { first: from, second: to }) => {
-                from.path.len() + to.path.len()
-            }
-            Command::SetXattr(SetXattr { place, name, value, .. }) => place.path.len() + name.len() + value.len(),
-            Command::RemoveXattr(RemoveXattr { place, name }) => place.path.len() + name.len(),
-            Command::ReplicasDeleted(ReplicasDeleted { replicas, .. }) => 32 * replicas.len(),
-            Command::DropUnlisted(DropUnlisted { replicas, .. }) => 24 * replicas.len(),
-            Command::KeepMargin(KeepMargin { outages, .. }) => 9 * outages.nodes.len() + 17 * outages.volumes.len(),
-            Command::AdoptStripe(AdoptStripe { description }) => {
-                description.columns.iter().map(|column| 32 + 32 * column.blocks.len()).sum()
-            }
-            _ => 0,
-        }
 }

@@ -6,7 +6,7 @@ use super::*;
 use crate::execute::Waiter;
 use crate::group::{Group, MembershipChange};
 use crate::lease::LEASE_TICKS;
-use crate::tests::{FixedLog, NoSnapshots};
+use crate::tests::{FixedLog, NoSnapshots, request};
 
 const TICK: Duration = Duration::from_millis(50);
 
@@ -582,4 +582,18 @@ fn truncation_stops_at_applied_index_of_library() {
     fixture.complete_writes();
     fixture.core.truncate_now(fixture.progress, |_| 30);
     assert_eq!(fixture.core.node.raft.raft_log.first_index(), 31);
+}
+
+#[test]
+fn simultaneous_proposals_share_entries_within_the_limit() {
+    let mut leader = CoreFixture::start(&[1, 2, 3]);
+    leader.become_leader();
+    leader.messages(2, MessageType::MsgAppend);
+    for ticket in 0..800 {
+        leader.core.submit(Proposal { requests: request(16_000).into(), ticket });
+    }
+    leader.advance();
+    let entries = leader.messages(2, MessageType::MsgAppend).into_iter().flat_map(|message| message.entries);
+    let count = |data: &[u8]| namespace::log::LogEntryBatch::decode(data).expect("the entry is valid").requests.len();
+    assert_eq!(entries.map(|entry| count(&entry.data)).collect::<Vec<_>>(), [16; 50]);
 }

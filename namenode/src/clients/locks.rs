@@ -59,7 +59,7 @@ pub(crate) trait Propose: Send + 'static {
 
 impl Propose for RaftHandle {
     fn propose(&self, request: Request, on_complete: Box<dyn FnOnce(Result<ProposalResults, RaftRefusal>) + Send>) {
-        Self::propose(self, vec![request], on_complete);
+        Self::propose(self, request.into(), on_complete);
     }
 }
 

@@ -23,13 +23,11 @@ use crate::clock::wall_clock;
 use crate::datanodes::DatanodeRegistry;
 use crate::metrics::NamenodeMetrics;
 use crate::settings::NamenodeSettings;
-use crate::state::raft::RaftHandle;
+use crate::state::raft::{ENTRY_REQUESTS, EntryRequests, RaftHandle};
 use crate::state::store::StateStore;
 
 /// How long a proposal may take before its task tries again later.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(10);
-/// The maximum number of commands in one proposal of a long list.
-const BATCH_SIZE: usize = 512;
 
 /// The parts of the namenode that tasks use, and the conditions of the round.
 #[derive(Debug, Clone)]
@@ -121,50 +119,55 @@ impl LeaderContext {
         u64::try_from(self.effective.current().removal.delete_grace.as_nanos()).unwrap_or(u64::MAX)
     }
 
-    /// Proposes commands and waits for their results. Returns an empty list if the proposal was refused or timed out.
+    /// Proposes any number of commands, one log entry at a time, and waits for their results. Stops at the first entry
+    /// that is refused or times out, and returns the results so far.
     pub(super) fn propose(&self, commands: Vec<Command>) -> Vec<Result<Reply, namespace::Error>> {
         self.propose_as(None, None, commands)
     }
 
-    /// Proposes any number of commands in batches. Stops at the first batch that fails as a whole, and returns the
-    /// results so far.
-    pub(super) fn propose_in_batches(&self, commands: &[Command]) -> Vec<Result<Reply, namespace::Error>> {
-        let batches = commands.chunks(BATCH_SIZE).map(|batch| self.propose(batch.to_vec()));
-        batches.take_while(|results| !results.is_empty()).flatten().collect()
-    }
-
     /// Like [`Self::propose`], but as an operation of a session. A cipher must be given for only one command.
-    ///
-    /// All proposals of tasks pass through here, so none can give up redundancy without the check of the margins (invariant 6).
     pub(super) fn propose_as(
         &self,
         origin: Option<CommandOrigin>,
         cipher: Option<Cipher>,
         commands: Vec<Command>,
     ) -> Vec<Result<Reply, namespace::Error>> {
-        if commands.is_empty() {
-            return Vec::new();
-        }
-        let (sender, receiver) = bounded(1);
+        let mut commands = commands.into_iter().peekable();
+        // A long list becomes requests piece by piece, so that they carry the current time and outages.
+        let pieces = std::iter::from_fn(|| {
+            commands.peek()?;
+            Some(self.make_requests(origin, cipher, commands.by_ref().take(ENTRY_REQUESTS)))
+        });
+        pieces.flatten().map_while(|requests| self.commit(requests)).flatten().collect()
+    }
+
+    /// Builds the requests of all tasks, so that none can give up redundancy without the check of the margins (invariant 6).
+    fn make_requests(
+        &self,
+        origin: Option<CommandOrigin>,
+        cipher: Option<Cipher>,
+        commands: impl Iterator<Item = Command>,
+    ) -> Vec<EntryRequests> {
         let time = wall_clock();
         let topology = LazyCell::new(|| self.datanodes.topology());
         let with_margin_check = |command: Command| match self.level >= margin::SINCE {
             true => command.keeping_margin(self.datanodes.spread_rule(), || topology.outages.clone()),
             false => command,
         };
-        let requests = commands
-            .into_iter()
-            .map(with_margin_check)
-            .map(|command| Request {
-                time,
-                origin,
-                command,
-                principal: None,
-                relay: None,
-                encryption: cipher.map(RequestEncryption::Cipher),
-                precondition: None,
-            })
-            .collect();
+        EntryRequests::split(commands.map(with_margin_check).map(|command| Request {
+            time,
+            origin,
+            command,
+            principal: None,
+            relay: None,
+            encryption: cipher.map(RequestEncryption::Cipher),
+            precondition: None,
+        }))
+    }
+
+    /// Proposes one entry and waits for its results. Returns `None` if it was refused or timed out.
+    fn commit(&self, requests: EntryRequests) -> Option<Vec<Result<Reply, namespace::Error>>> {
+        let (sender, receiver) = bounded(1);
         self.raft.propose(requests, Box::new(move |result| drop(sender.send(result))));
         match receiver.recv_timeout(PROPOSAL_TIMEOUT) {
             Ok(Ok(results)) => {
@@ -174,17 +177,17 @@ impl LeaderContext {
                         info!(%refusal, "background step refused");
                     }
                 }
-                results.outcomes
+                Some(results.outcomes)
             }
             Ok(Err(refusal)) => {
                 self.metrics.losses.refused_proposals.inc();
                 debug!(?refusal, "background task proposal refused");
-                Vec::new()
+                None
             }
             Err(error) => {
                 self.metrics.losses.refused_proposals.inc();
                 warn!(%error, "background task proposal got no reply");
-                Vec::new()
+                None
             }
         }
     }

@@ -20,9 +20,7 @@ use std::time::{Duration, Instant};
 
 use futures::TryStreamExt as _;
 use namespace::audit::AuditedOperation;
-use namespace::command::{
-    Command, CompleteUpload, CreateUpload, Principal, Publish, PutInline, PutPart, Request, SetXattr,
-};
+use namespace::command::{Principal, Request};
 use namespace::identity::SessionOwner;
 use namespace::query;
 use namespace::view::ViewError;
@@ -41,7 +39,7 @@ use crate::audit::{AuditRecord, AuditSource};
 use crate::queries::ClientQuery;
 use crate::readers::{QueryBatch, QueryResults, ReaderJob};
 use crate::rpc::peer::RpcPeer;
-use crate::state::raft::{ENTRY_BYTES, ENTRY_REQUESTS, Leadership, ProposalResults, RaftRefusal};
+use crate::state::raft::{EntryRequests, Leadership, ProposalResults, RaftRefusal};
 use crate::wire::{self, AuditedChange, RequestRefusal};
 
 /// The number of operations in flight at which a stream is no longer read.
@@ -355,44 +353,19 @@ impl ClientStream {
         self.service.clients.access.may_continue(&self.identity.requester, owner)
     }
 
-    /// Proposes updates in order, in chunks that each fit in one log entry.
+    /// Proposes updates in order, with one proposal for each log entry that they need.
     fn propose(&self, updates: Vec<(u64, Request)>) {
-        let mut chunk = (Vec::new(), Vec::new());
-        let mut bytes = 0;
-        for (tag, request) in updates {
-            let size = match &request.command {
-                Command::PutInline(PutInline { content, .. }) => content.len(),
-                Command::SetXattr(SetXattr { value, .. }) => value.len(),
-                Command::Publish(Publish { publication }) => publication.size(),
-                Command::CompleteUpload(CompleteUpload { completion }) => completion.size(),
-                Command::CreateUpload(CreateUpload { properties, .. }) => properties.len(),
-                Command::PutPart(PutPart { part, .. }) => part.properties.len(),
-                // This command gets its own entry.
-                Command::CommitDeferred(_) => ENTRY_BYTES,
-                command => wire::size(command).unwrap_or(0),
-            } + request.principal.as_ref().map_or(0, |principal| 5 * principal.groups.len())
-                + request.precondition.as_ref().map_or(0, |precondition| precondition.size());
-            if chunk.0.len() >= ENTRY_REQUESTS || bytes + size > ENTRY_BYTES {
-                self.propose_chunk(std::mem::take(&mut chunk));
-                bytes = 0;
-            }
-            bytes += size;
-            chunk.0.push(tag);
-            chunk.1.push(request);
+        let (all_tags, requests): (Vec<_>, Vec<_>) = updates.into_iter().unzip();
+        let mut all_tags = all_tags.into_iter();
+        for requests in EntryRequests::split(requests) {
+            let tags = all_tags.by_ref().take(requests.as_slice().len()).collect();
+            let completion_tx = self.channel.completion_tx.clone();
+            // The send fails only if the stream has ended.
+            self.service.state.raft.propose(
+                requests,
+                Box::new(move |result| drop(completion_tx.send(StreamCompletion::Updates { tags, result }))),
+            );
         }
-        self.propose_chunk(chunk);
-    }
-
-    fn propose_chunk(&self, (tags, requests): (Vec<u64>, Vec<Request>)) {
-        if tags.is_empty() {
-            return;
-        }
-        let completion_tx = self.channel.completion_tx.clone();
-        // The send fails only if the stream has ended.
-        self.service.state.raft.propose(
-            requests,
-            Box::new(move |result| drop(completion_tx.send(StreamCompletion::Updates { tags, result }))),
-        );
     }
 
     /// Answers queries on this task if possible. Otherwise their results arrive as a completion.

@@ -32,7 +32,7 @@ use std::time::Duration;
 
 use consensus::{AppliedState, CoreStartError, ReadPermit};
 use crossbeam_channel::{Sender as SignalSender, TrySendError};
-use namespace::command::{Reply, Request};
+use namespace::command::Reply;
 use namespace::view::{RowWrite, ViewError};
 use nonpoison::Mutex;
 use telemetry::QueueGauge as QueueMetrics;
@@ -50,7 +50,7 @@ use crate::state::store::{RowCache, StateStore, StoreError};
 
 pub use consensus::LogError;
 pub(crate) use consensus::{ChangeError, Group, GroupMember, LogStore, MembershipChange};
-pub(crate) use consensus::{ENTRY_BYTES, ENTRY_REQUESTS, Leadership, ManifestFile, RaftRefusal, Status};
+pub(crate) use consensus::{ENTRY_REQUESTS, EntryRequests, Leadership, ManifestFile, RaftRefusal, Status};
 pub(crate) use outbox::{NewPeerQueues, Outbox, PeerQueue};
 pub use snapshot::InstallError;
 pub(crate) use snapshot::install;
@@ -181,9 +181,9 @@ impl RaftHandle {
 
     /// Proposes requests without blocking. They are refused if any needs a higher cluster level, because older members
     /// could not apply it.
-    pub(crate) fn propose(&self, requests: Vec<Request>, callback: ProposalCallback) {
+    pub(crate) fn propose(&self, requests: EntryRequests, callback: ProposalCallback) {
         let level = self.progress.level.get();
-        if requests.iter().any(|request| request.since() > level) {
+        if requests.as_slice().iter().any(|request| request.since() > level) {
             return callback(Err(RaftRefusal::NotFinalized));
         }
         match self.inputs.try_send(RaftInput::Proposal(Proposal { requests, ticket: callback })) {

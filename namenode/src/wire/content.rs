@@ -156,29 +156,6 @@ fn check_count(count: usize, field: &'static str) -> Result<(), WireError> {
     if count > MAX_ITEMS { Err(invalid_field(field, "has too many items")) } else { Ok(()) }
 }
 
-/// Estimates the size of a content command in the log, in bytes. Returns `None` for other commands.
-pub(crate) fn size(command: &Command) -> Option<usize> {
-    /// The estimated size of a block with its replicas, or of an edit without its content.
-    const ITEM_BYTES: usize = 100;
-    match command {
-        Command::AllocateBlocks(AllocateBlocks { targets, .. }) => {
-            Some(targets.iter().map(|pipeline| ITEM_BYTES * pipeline.len()).sum())
-        }
-        Command::ReturnLocks(returned) => Some(ITEM_BYTES * returned.locks.len()),
-        Command::ReleaseBlocks(ReleaseBlocks { blocks }) => Some(ITEM_BYTES * blocks.len()),
-        Command::WriteExtents(WriteExtents { blocks, edits, inline, .. }) => {
-            let bytes = edits.iter().map(|edit| match edit {
-                Edit::Block { .. } => ITEM_BYTES,
-                Edit::Bytes { content, .. } => ITEM_BYTES + content.len(),
-            });
-            Some(ITEM_BYTES * blocks.len() + bytes.sum::<usize>() + inline.as_ref().map_or(0, Vec::len))
-        }
-        Command::Concat(Concat { from, .. }) => Some(from.iter().map(|place| ITEM_BYTES + place.path.len()).sum()),
-        Command::PutBlocks(PutBlocks { blocks, .. }) => Some(ITEM_BYTES * blocks.len()),
-        _ => None,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use v1::op::Kind;

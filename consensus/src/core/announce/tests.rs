@@ -46,7 +46,7 @@ impl ThreeMemberGroup {
             encryption: None,
             precondition: None,
         };
-        self.0[0].core.submit(Proposal { requests: vec![request], ticket: 1 });
+        self.0[0].core.submit(Proposal { requests: request.into(), ticket: 1 });
         self.deliver_all()
     }
 

@@ -168,7 +168,7 @@ impl Balance {
                 Command::AddReplica(AddReplica { block, generation, location: target })
             });
         }
-        let mut outcomes = ctx.propose_in_batches(&commands).into_iter();
+        let mut outcomes = ctx.propose(commands).into_iter();
         for moved in &moved {
             let outcome = outcomes.next();
             let Some(running) = &mut self.running else { continue };

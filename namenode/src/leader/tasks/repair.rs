@@ -100,7 +100,7 @@ impl LeaderTask for Repair {
         if let Some(scan) = self.audit.running.take_if(|scan| scan.is_finished()) {
             self.end_audit(ctx, scan);
         }
-        for outcome in ctx.propose_in_batches(&round.commands) {
+        for outcome in ctx.propose(round.commands) {
             match outcome {
                 Ok(_) => ctx.status.counters.record_done(BackgroundTask::Repair, 1),
                 Err(error) => debug!(%error, "repair command refused"),

@@ -181,7 +181,7 @@ impl ReportBatch {
         for (storage, replicas) in deleted_replicas {
             commands.push(Command::ReplicasDeleted(ReplicasDeleted { storage, replicas }));
         }
-        for (command, outcome) in commands.iter().zip(ctx.propose_in_batches(&commands)) {
+        for (command, outcome) in commands.iter().zip(ctx.propose(commands.clone())) {
             match (command, outcome) {
                 (Command::ReplicasDeleted(ReplicasDeleted { storage, replicas }), Ok(_)) => {
                     ctx.status.orders.finish_deletions(*storage, replicas);

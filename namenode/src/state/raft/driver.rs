@@ -21,8 +21,8 @@ use super::snapshot::{SnapshotExports, SnapshotFetch};
 use super::watchdog::DiskActivity;
 use super::writer::LogTask;
 use super::{
-    ChangeCallback, ChangeFailure, Leadership, Outbox, ProposalCallback, RaftError, RaftInput, RaftMemberConfig,
-    ReadCallback,
+    ChangeCallback, ChangeFailure, EntryRequests, Leadership, Outbox, ProposalCallback, RaftError, RaftInput,
+    RaftMemberConfig, ReadCallback,
 };
 use crate::clock::{boot_time, wall_clock};
 use crate::member::progress::RaftProgress;
@@ -251,7 +251,9 @@ impl RaftDriver {
             precondition: None,
         });
         info!(%cluster, "formatting the namespace");
-        self.core.submit(Proposal { requests: requests.collect(), ticket: Box::new(|_| {}) });
+        for requests in EntryRequests::split(requests) {
+            self.core.submit(Proposal { requests, ticket: Box::new(|_| {}) });
+        }
     }
 
     /// Dispatches all outputs in order (invariant 4 of the core).

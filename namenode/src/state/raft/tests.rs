@@ -1,7 +1,7 @@
 use std::path::Path;
 use std::sync::mpsc;
 
-use namespace::command::{Command, Noop};
+use namespace::command::{Command, Noop, Request};
 use namespace::row::NodeRow;
 use types::ByteSize;
 
@@ -104,7 +104,8 @@ impl RaftFixture {
             encryption: None,
             precondition: None,
         };
-        self.raft.handle().propose(vec![request; commands], Box::new(move |result| drop(sender.send(result))));
+        let requests = EntryRequests::split(vec![request; commands]).pop().expect("there is a command");
+        self.raft.handle().propose(requests, Box::new(move |result| drop(sender.send(result))));
         receiver.recv_timeout(TIMEOUT).expect("the proposal completes")
     }
 
@@ -146,7 +147,7 @@ fn single_member_leads_and_serves() {
             precondition: None,
         };
         member.raft.handle().propose(
-            vec![request],
+            request.into(),
             Box::new(move |result| sender.send(result.is_ok()).expect("the receiver is alive")),
         );
     }

@@ -165,7 +165,7 @@ impl Simulation {
             }
             NetworkMessage::Operation { call, request } => {
                 let request = Request { time, ..*request };
-                process.core.submit(Proposal { requests: vec![request], ticket: call });
+                process.core.submit(Proposal { requests: request.into(), ticket: call });
             }
             NetworkMessage::Read { call } => process.core.read(SimRead { call, min_index: acknowledged_index }),
             NetworkMessage::Pull { .. } | NetworkMessage::File { .. } | NetworkMessage::Reply { .. } => {
@@ -180,7 +180,7 @@ impl Simulation {
         let request =
             Request { time, origin: None, command, principal: None, relay: None, encryption: None, precondition: None };
         let ticket = SimCall { client: None, token: 0, origin: None };
-        self.member(member).running().core.submit(Proposal { requests: vec![request], ticket });
+        self.member(member).running().core.submit(Proposal { requests: request.into(), ticket });
     }
 
     fn advance(&mut self, member: u64) {

@@ -69,7 +69,7 @@ impl StripeRepair {
                 due.insert(result.stripe());
             }
         }
-        ctx.propose_in_batches(&rebuilt);
+        ctx.propose(rebuilt);
         if self.slots.len() < MIN_SLOTS && !ctx.status.stripes.has_queue() {
             // Round-robin, so that stripes that make no progress do not starve the others.
             let next = self.awaiting_slot.range(self.last_admitted.next()..).chain(&self.awaiting_slot).next().copied();
