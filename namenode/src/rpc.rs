@@ -168,7 +168,7 @@ pub(crate) async fn serve(
     let metadata = MetadataServer::new(metadata::MetadataService(service.clone()))
         .max_decoding_message_size(limit)
         .max_encoding_message_size(limit);
-    let raft = RaftServer::new(peers::RaftService(service.clone())).max_decoding_message_size(limit);
+    let raft = RaftServer::new(peers::RaftService(service.clone())).max_decoding_message_size(peers::MAX_BATCH);
     let datanodes = DatanodesServer::new(datanodes::DatanodeService(service.clone()))
         .max_decoding_message_size(limit)
         .max_encoding_message_size(limit);

@@ -19,7 +19,10 @@ use crate::member::roster::{PeerHello, PeerRefusal, ProgramVersion};
 use crate::rpc::hello::hello;
 use crate::state::raft::{NewPeerQueues, PeerQueue};
 
-/// The limits on the number of messages and on the bytes in one batch.
+/// The maximum size of a batch, which a single large entry may fill. Programs below cluster level 5 could write entries of any
+/// size, and nothing commits until those are replicated. Beyond this limit, no member could decode them.
+pub(super) const MAX_BATCH: usize = namespace::log::MAX_ENTRY;
+/// The limits on the number of messages and on the bytes that are joined in one batch.
 const BATCH_MESSAGES: usize = 64;
 const BATCH_BYTES: usize = 2 << 20;
 /// The delay between connection attempts. It is shorter than an election, so it adds little to a failover.
@@ -114,7 +117,7 @@ impl PeerSender {
             .keep_alive_timeout(Duration::from_secs(5));
         let channel = self.service.member.connect(&endpoint).await?;
         let (batches, stream) = mpsc::channel(4);
-        let mut client = RaftClient::new(channel).max_encoding_message_size(proto::MAX_MESSAGE);
+        let mut client = RaftClient::new(channel).max_encoding_message_size(MAX_BATCH);
         let call = client.send(ReceiverStream::new(stream));
         tokio::pin!(call);
         let link_error = |status: Status| PeerLinkError::Status(Box::new(status));

@@ -37,7 +37,7 @@ use namespace::view::{RowWrite, ViewError};
 use nonpoison::Mutex;
 use telemetry::QueueGauge as QueueMetrics;
 use tokio::sync::watch;
-use types::{BlockId, ClusterId, InodeId, SessionId, StorageId};
+use types::{BlockId, ClusterId, ClusterLevel, InodeId, SessionId, StorageId};
 
 use crate::clock::boot_time;
 use crate::member::failure::FailureReporter;
@@ -61,6 +61,11 @@ pub(crate) use watchdog::{DiskActivity, StallTimeouts};
 
 /// The capacity of the raft thread's inbox. Each input may be a whole batch.
 const INBOX_CAPACITY: usize = 8192;
+
+/// The level from which all members receive entries above [`MAX_ENTRY_FOR_OLDER_MEMBERS`].
+const LARGE_ENTRIES: ClusterLevel = ClusterLevel::new(5);
+/// The size of requests that fits the messages of older members, together with the headers of Raft and of the stream.
+const MAX_ENTRY_FOR_OLDER_MEMBERS: usize = proto::MAX_MESSAGE - 1024;
 
 /// How long to wait for the raft thread's status.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
@@ -154,6 +159,7 @@ pub(crate) struct RaftHandle {
     inputs: Sender<RaftInput>,
     disk: Arc<DiskActivity>,
     progress: Arc<RaftProgress>,
+    roster: Arc<Roster>,
     leadership: watch::Receiver<Leadership>,
     /// The raft thread's latest permit, whose expiry is a time since boot.
     permit: Arc<Mutex<Option<ReadPermit>>>,
@@ -180,10 +186,13 @@ impl RaftHandle {
     }
 
     /// Proposes requests without blocking. They are refused if any needs a higher cluster level, because older members
-    /// could not apply it.
+    /// could not receive or apply it.
     pub(crate) fn propose(&self, requests: EntryRequests, callback: ProposalCallback) {
         let level = self.progress.level.get();
-        if requests.as_slice().iter().any(|request| request.since() > level) {
+        let is_too_large = level < LARGE_ENTRIES
+            && requests.bytes() > MAX_ENTRY_FOR_OLDER_MEMBERS
+            && self.roster.group().members.len() > 1;
+        if is_too_large || requests.as_slice().iter().any(|request| request.since() > level) {
             return callback(Err(RaftRefusal::NotFinalized));
         }
         match self.inputs.try_send(RaftInput::Proposal(Proposal { requests, ticket: callback })) {
@@ -409,6 +418,7 @@ impl RaftThreads {
             inputs: inbox.sender.clone(),
             disk: disk.clone(),
             progress: progress.clone(),
+            roster: roster.clone(),
             leadership,
             permit: Arc::default(),
         };

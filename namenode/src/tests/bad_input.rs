@@ -1,11 +1,13 @@
 //! Tests that invalid requests get a typed error, have no effect, and do not disturb later ones.
 
+use prost::Message as _;
 use proto::v1;
+use proto::v1::metadata_client::MetadataClient;
 use proto::v1::op::Kind;
 use proto::v1::reply::Result as ReplyResult;
 use types::Code;
 
-use super::client::{StreamTestClient, code, delete, mkdir, put, stat};
+use super::client::{StreamTestClient, code, delete, mkdir, place, put, stat, superuser};
 use super::cluster::{NamenodeCluster, eventually};
 
 /// The number of results stored per session.
@@ -71,5 +73,26 @@ async fn change_is_audited_after_client_disconnects() {
         audit.entries.iter().any(|entry| entry.subject == b"/unanswered")
     })
     .await;
+    cluster.stop_all().await;
+}
+
+/// The log adds the stream's principal to each request, so the entry is larger than any message of a client.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn largest_request_is_replicated() {
+    let cluster = NamenodeCluster::start(3).await;
+    let session = StreamTestClient::connect(&cluster, 0).await.open_session().await;
+    let groups = (0..1024).map(|index| (1 << 20) + index).collect();
+    let hello = v1::Hello { session, principal: Some(v1::Principal { groups, ..Default::default() }), ..superuser() };
+    let address = cluster.address(cluster.leader().await);
+    let connection = MetadataClient::connect(format!("http://{address}")).await.expect("the leader listens");
+    let (_, mut client) = StreamTestClient::handshake(connection, hello).await.expect("the leader serves");
+    let mut concat = v1::Concat { to: place("/missing"), ..Default::default() };
+    for path in ["/123456789".repeat(400), "/123456789".to_owned()] {
+        while concat.encoded_len() + path.len() < proto::MAX_MESSAGE - 64 {
+            concat.from.extend(place(&path));
+        }
+    }
+    assert_eq!(code(&client.update(1, Kind::Concat(concat)).await), Some(Code::NotFound));
+    assert_eq!(code(&client.update(2, mkdir("/later", false)).await), None);
     cluster.stop_all().await;
 }

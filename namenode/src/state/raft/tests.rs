@@ -1,7 +1,7 @@
 use std::path::Path;
 use std::sync::mpsc;
 
-use namespace::command::{Command, Noop, Request};
+use namespace::command::{Command, Noop, OpenSession, Request};
 use namespace::row::NodeRow;
 use types::ByteSize;
 
@@ -36,6 +36,18 @@ impl StateObserver for NoopObserver {
 }
 
 const TIMEOUT: Duration = Duration::from_secs(20);
+
+fn request(command: Command) -> Request {
+    Request {
+        time: wall_clock(),
+        origin: None,
+        command,
+        principal: None,
+        relay: None,
+        encryption: None,
+        precondition: None,
+    }
+}
 
 struct RaftFixture {
     raft: RaftThreads,
@@ -95,15 +107,7 @@ impl RaftFixture {
 
     fn propose(&self, commands: usize) -> Result<ProposalResults, RaftRefusal> {
         let (sender, receiver) = mpsc::channel();
-        let request = Request {
-            time: wall_clock(),
-            origin: None,
-            command: Command::Noop(Noop),
-            principal: None,
-            relay: None,
-            encryption: None,
-            precondition: None,
-        };
+        let request = request(Noop.into());
         let requests = EntryRequests::split(vec![request; commands]).pop().expect("there is a command");
         self.raft.handle().propose(requests, Box::new(move |result| drop(sender.send(result))));
         receiver.recv_timeout(TIMEOUT).expect("the proposal completes")
@@ -137,15 +141,7 @@ fn single_member_leads_and_serves() {
     let (sender, receiver) = mpsc::channel();
     for _ in 0..2000 {
         let sender = sender.clone();
-        let request = Request {
-            time: wall_clock(),
-            origin: None,
-            command: Command::Noop(Noop),
-            principal: None,
-            relay: None,
-            encryption: None,
-            precondition: None,
-        };
+        let request = request(Noop.into());
         member.raft.handle().propose(
             request.into(),
             Box::new(move |result| sender.send(result.is_ok()).expect("the receiver is alive")),
@@ -247,4 +243,21 @@ fn follower_refuses_proposals_and_reads() {
     let result = RaftFixture::start(dir.path(), vec![1]);
     assert!(result.is_ok(), "nothing was applied, so the group can still change");
     result.expect("checked above").raft.stop();
+}
+
+#[test]
+fn entry_that_an_older_member_cannot_receive_is_refused_until_the_upgrade_is_finalized() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let member = RaftFixture::start(dir.path(), vec![1, 2, 3]).expect("started");
+    let refusal = |bytes| {
+        let (sender, receiver) = mpsc::channel();
+        let request = request(OpenSession { client: "x".repeat(bytes), owner: None }.into());
+        member.raft.handle().propose(request.into(), Box::new(move |result| drop(sender.send(result))));
+        receiver.recv_timeout(TIMEOUT).expect("the proposal completes").expect_err("there is no leader")
+    };
+    assert_eq!(refusal(MAX_ENTRY_FOR_OLDER_MEMBERS - 100), RaftRefusal::NotLeader);
+    assert_eq!(refusal(MAX_ENTRY_FOR_OLDER_MEMBERS), RaftRefusal::NotFinalized);
+    member.progress.level.raise(LARGE_ENTRIES);
+    assert_eq!(refusal(proto::MAX_MESSAGE), RaftRefusal::NotLeader);
+    member.raft.stop();
 }
