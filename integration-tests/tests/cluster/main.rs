@@ -41,6 +41,7 @@ mod lifecycle;
 mod linearizable;
 mod linearizable_delegations;
 mod local_users;
+mod log_read_errors;
 mod lost_writer;
 mod manual_lists;
 mod margins;

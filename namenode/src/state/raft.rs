@@ -16,6 +16,7 @@
 mod apply;
 mod driver;
 mod engine;
+mod log_files;
 mod outbox;
 mod snapshot;
 #[cfg(test)]

@@ -3,14 +3,18 @@
 //! 1. A torn last record is discarded when the log is opened. Earlier damage is an error: the engine detects it in
 //!    older files, and the watermark in the last one.
 //! 2. The entries are contiguous from the truncation point to the last index.
+//! 3. An opened log has only entries that are on the disk, and a failed read discards none.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use consensus::{LogAppend, LogContents, LogError, LogStore};
 use nonpoison::{Mutex, MutexGuard};
 use raft::eraftpb::{Entry, HardState};
+use raft_engine::env::DefaultFileSystem;
 use raft_engine::{Command, Config, Engine, LogBatch, MessageExt, ReadableSize, RecoveryMode};
 
+use super::log_files::{self, LogFileSystem};
 use super::watermark::WatermarkFile;
 
 /// The id of the only Raft group. The engine could store many.
@@ -19,7 +23,7 @@ const HARD_STATE: &[u8] = b"hard_state";
 const TRUNCATED: &[u8] = b"truncated";
 
 pub(crate) struct EngineLog {
-    engine: Engine,
+    engine: Engine<LogFileSystem>,
     /// The watermark. Only the log thread writes it, but the shared log needs a lock.
     watermark: Mutex<WatermarkFile>,
 }
@@ -61,7 +65,9 @@ impl EngineLog {
             purge_threshold: ReadableSize::mb(256),
             ..Config::default()
         };
-        let engine = Engine::open(config).map_err(engine_error("open"))?;
+        log_files::sync_and_evict(&entries).map_err(open_error)?;
+        let file_system = Arc::new(LogFileSystem::new(DefaultFileSystem));
+        let engine = Engine::open_with_file_system(config, file_system).map_err(engine_error("open"))?;
         let watermark = Mutex::new(WatermarkFile::open(&dir.join("watermark"))?);
         Ok(Self { engine, watermark })
     }
