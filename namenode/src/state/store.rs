@@ -45,6 +45,8 @@ const WRITE_BUFFERS: i32 = 3;
 /// The first level holds about four flushes. Each flush spans all keys, and one with many deletions rewrites that whole level at once.
 const FIRST_LEVEL: u64 = 64 << 20;
 const MAX_BACKGROUND_JOBS: usize = 8;
+/// The size of one file of RocksDB's info log, which holds about 700 flushes.
+const INFO_LOG_BYTES: usize = 8 << 20;
 /// The share of a write buffer for its Bloom filter. Most rows that a command looks up are not in the buffer, and searching it is slow.
 const WRITE_BUFFER_FILTER: f64 = 0.02;
 /// The size of a partition of an index or filter, the unit in which they are cached.
@@ -213,6 +215,8 @@ fn open(dir: &Path, cache: &Cache) -> Result<DB, StoreError> {
     // The column families must be flushed together (invariant 2).
     options.set_atomic_flush(true);
     options.set_max_background_jobs(machine::threads(MAX_BACKGROUND_JOBS) as i32);
+    // RocksDB's info log grows with each flush, and by default is rotated only at a start.
+    options.set_max_log_file_size(INFO_LOG_BYTES);
     options.set_keep_log_file_num(4);
     options.set_max_total_wal_size(0);
     let families = [ROWS, RAFT].map(|name| ColumnFamilyDescriptor::new(name, family_options(cache)));
