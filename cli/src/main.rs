@@ -41,6 +41,10 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 fn main() -> ExitCode {
     let arguments = CliArgs::parse_from(mount::helper_arguments(std::env::args_os().collect()));
+    // `login` starts a browser, which would inherit the limit.
+    if !matches!(arguments.command, CliCommand::Login(_)) {
+        base::descriptors::raise_limit();
+    }
     #[cfg(feature = "servers")]
     if matches!(arguments.command, CliCommand::S3(_) | CliCommand::Hdfs(_)) {
         allocator::release_memory_early();

@@ -18,6 +18,7 @@ mod damaged_wire;
 mod datanode_loss;
 mod deferred_changes;
 mod deferred_old_files;
+mod descriptors;
 mod directory_policies;
 mod documentation;
 mod documented_hosts;
