@@ -13,6 +13,7 @@ use tls::NodeAddress;
 use tracing::{info, warn};
 use types::{ClusterId, NodeId, StorageId};
 
+use crate::disk_error::DiskErrorKind;
 use crate::replica::{FINAL, WRITING};
 
 const VOLUME_FILE: &str = "volume.toml";
@@ -252,7 +253,8 @@ impl Drop for VolumeIdentity {
     }
 }
 
-/// Checks that the volume is still mounted and still has the id `storage`.
+/// Checks that the volume is still mounted and still has the id `storage`. [`IdentityError::Io`] means that this process
+/// lacks the descriptors or the memory to find out.
 pub(crate) fn check_present(volume: &Path, storage: StorageId) -> Result<(), IdentityError> {
     let actual_storage = read_volume(volume)?.storage;
     if actual_storage == storage {
@@ -329,13 +331,14 @@ fn read_volume(volume: &Path) -> Result<VolumeFile, IdentityError> {
 fn read<T: serde::de::DeserializeOwned>(volume: &Path, name: &str) -> Result<Option<T>, IdentityError> {
     let path = volume.join(name);
     let unreadable = |reason: String| IdentityError::Unreadable { path: path.clone(), reason };
-    let file = match File::open(&path) {
-        Ok(file) => file,
+    let text = match File::open(&path).and_then(|file| io::read_to_string(file.take(MAX_FILE))) {
+        Ok(text) => text,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(reason) if DiskErrorKind::of(&reason) == DiskErrorKind::Resources => {
+            return Err(IdentityError::Io { path, reason });
+        }
         Err(error) => return Err(unreadable(error.to_string())),
     };
-    let mut text = String::new();
-    file.take(MAX_FILE).read_to_string(&mut text).map_err(|error| unreadable(error.to_string()))?;
     toml::from_str(&text).map(Some).map_err(|error| unreadable(error.message().to_owned()))
 }
 

@@ -15,6 +15,7 @@ mod connection;
 mod copy;
 mod direct;
 mod disk;
+mod disk_error;
 mod erasure;
 mod foreground;
 #[doc(hidden)]

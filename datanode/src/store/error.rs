@@ -5,6 +5,7 @@ use std::io;
 use transfer::{Failed, ReadError};
 use types::{ByteSize, Code, GenStamp, StorageId};
 
+use crate::disk_error::DiskErrorKind;
 use crate::replica::HeaderError;
 
 /// The error of an operation on a volume.
@@ -55,13 +56,26 @@ impl StoreError {
             // A later version of the program wrote it, and can read it.
             Self::Header(HeaderError::Version { .. }) => false,
             Self::Header(_) | Self::Damaged { .. } => true,
-            Self::Io { source, .. } => is_disk_failure(source),
+            Self::Io { source, .. } => matches!(DiskErrorKind::of(source), DiskErrorKind::Device | DiskErrorKind::File),
             Self::Stale { .. }
             | Self::NoSuchReplica { .. }
             | Self::Short { .. }
             | Self::NoSpace { .. }
             | Self::Volume { .. } => false,
         }
+    }
+
+    /// Returns the kind of the error of a system call, or `None` for any other error.
+    pub(crate) fn disk_error(&self) -> Option<DiskErrorKind> {
+        if let Self::Io { source, .. } = self { Some(DiskErrorKind::of(source)) } else { None }
+    }
+}
+
+/// Runs a read, and repeats it once if the disk reports an error. A loose cable must not condemn a replica.
+pub(super) fn read_with_retry<T>(read: impl Fn() -> Result<T, StoreError>) -> Result<T, StoreError> {
+    match read() {
+        Err(error @ StoreError::Io { .. }) if error.is_damage() => read(),
+        result => result,
     }
 }
 
@@ -72,13 +86,12 @@ pub(crate) fn io_context(action: &'static str) -> impl Fn(io::Error) -> StoreErr
 
 /// Returns whether the disk is full or its quota is exceeded.
 pub(crate) fn is_full(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+    DiskErrorKind::of(error) == DiskErrorKind::Full
 }
 
 /// Returns whether the error indicates a broken disk or file system.
 pub(crate) fn is_disk_failure(error: &io::Error) -> bool {
-    let errno = error.raw_os_error();
-    [libc::EIO, libc::EROFS, libc::ENXIO, libc::ENODEV, libc::EUCLEAN].map(Some).contains(&errno)
+    DiskErrorKind::of(error) == DiskErrorKind::Device
 }
 
 #[cfg(test)]
@@ -91,5 +104,20 @@ mod tests {
         assert_eq!((error.is_damage(), error.code()), (false, Code::Incompatible));
         let error = StoreError::from(HeaderError::Checksum);
         assert_eq!((error.is_damage(), error.code()), (true, Code::Corrupt));
+    }
+
+    #[test]
+    fn only_errors_of_the_disk_are_damage_and_are_retried_once() {
+        let damage = [libc::EIO, libc::EBADMSG, libc::ENODATA, libc::EILSEQ].map(|errno| (errno, true));
+        let others = [libc::EMFILE, libc::ENOMEM, libc::ENOSPC, libc::ENOENT].map(|errno| (errno, false));
+        for (errno, is_damage) in damage.into_iter().chain(others) {
+            let attempts = std::cell::Cell::new(0);
+            let result = read_with_retry::<()>(|| {
+                attempts.set(attempts.get() + 1);
+                Err(io_context("reading")(io::Error::from_raw_os_error(errno)))
+            });
+            assert_eq!(result.expect_err("every read fails").is_damage(), is_damage, "{errno}");
+            assert_eq!(attempts.get(), if is_damage { 2 } else { 1 }, "{errno}");
+        }
     }
 }

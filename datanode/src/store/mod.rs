@@ -23,6 +23,7 @@ mod read;
 mod recovery;
 mod scrub;
 mod scrubbing;
+mod slots;
 mod takeover;
 mod verify;
 mod volume;

@@ -9,7 +9,7 @@ use types::checksum::chunks_in;
 use types::{BlockId, BlockOffset, GenStamp};
 
 use super::StoreError;
-use super::error::io_context;
+use super::error::{io_context, read_with_retry};
 use super::volume::Volume;
 use crate::replica::{ReplicaFileState, ReplicaLayout, final_path, writing_path};
 
@@ -77,7 +77,7 @@ impl Volume {
             Some(newer_replica) if newer_replica.generation > generation => {
                 Err(StoreError::Stale { current: newer_replica.generation })
             }
-            Some(_) | None => self.open_final(block, generation),
+            Some(_) | None => read_with_retry(|| self.open_final(block, generation)),
         })
     }
 

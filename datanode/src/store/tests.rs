@@ -450,3 +450,23 @@ fn read_only_remount_fails_volume() {
 }
 
 mod takeover;
+
+#[test]
+fn unreadable_unfinished_replica_is_kept_until_it_is_deleted() {
+    for is_deleted in [false, true] {
+        let fixture = VolumeFixture::with_acked_bytes(&content(CHUNK)).restart();
+        let (path, aside) = (fixture.writing_path(1), fixture.directory.path().join("aside"));
+        // Opening a link to itself fails with ELOOP.
+        fs::rename(&path, &aside).expect("renames");
+        std::os::unix::fs::symlink(&path, &path).expect("links");
+        assert!(matches!(fixture.read_replica(1), Err(StoreError::NoSuchReplica { .. })));
+        assert!(path.is_symlink(), "a read error must not delete the file");
+        if is_deleted {
+            fixture.volume.delete(block(), GenStamp::new(2)).expect("deletes");
+            assert!(!path.is_symlink());
+        } else {
+            fs::rename(&aside, &path).expect("renames");
+            assert_eq!(fixture.read_replica(1).expect("reads"), (content(CHUNK), false));
+        }
+    }
+}

@@ -9,7 +9,7 @@ use types::checksum::{self, CHUNK};
 use types::{BlockId, ByteSize, GenStamp};
 
 use super::StoreError;
-use super::error::io_context;
+use super::error::{io_context, read_with_retry};
 use super::read::ReadableReplica;
 use super::volume::Volume;
 
@@ -37,7 +37,7 @@ impl ReplicaVerifier {
     /// Verifies the next piece and returns its length, or 0 at the end.
     pub(crate) fn next_piece(&mut self) -> Result<u64, StoreError> {
         let size = (self.replica.extent.length - self.position).min(MAX_DATA as u64);
-        self.verify_range(self.position, size)?;
+        read_with_retry(|| self.verify_range(self.position, size))?;
         self.position += size;
         Ok(size)
     }

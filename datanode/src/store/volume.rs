@@ -1,4 +1,4 @@
-//! One volume: its state, its space, and which blocks are being written on it.
+//! One volume: its state and its space.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -12,7 +12,6 @@ use nonpoison::Mutex;
 use rustix::fs::StatVfsMountFlags;
 use tokio::sync::Notify;
 use tracing::{error, warn};
-use types::inventory::Bucket;
 use types::{BlockId, ByteSize, ClusterId, GenStamp, NodeId, StorageId};
 
 use super::StoreError;
@@ -23,10 +22,10 @@ use super::error::{io_context, is_disk_failure};
 use super::inventory::VolumeInventory;
 use super::scrubbing::{ScrubState, VolumeScrubProgress, load_record};
 use super::write_check::WriteCheck;
+use super::writing::BlockSlot;
 use crate::disk::DiskPool;
 use crate::identity::{self, IdentityError, VolumeIdentity, VolumeUsage};
-use crate::replica::{WRITING, final_directory, parse_name, writing_path};
-use crate::store::writing::IncompleteReplica;
+use crate::replica::{WRITING, final_directory, parse_name};
 
 /// A directory in which a datanode stores replicas, with its IO threads and in-memory state.
 #[derive(Debug)]
@@ -42,7 +41,7 @@ pub(crate) struct Volume {
     failure: OnceLock<String>,
     /// Notified when the volume fails.
     failure_signal: Arc<Notify>,
-    blocks: Mutex<BTreeMap<BlockId, Arc<Mutex<BlockSlot>>>>,
+    pub(super) blocks: Mutex<BTreeMap<BlockId, Arc<Mutex<BlockSlot>>>>,
     pub(super) inventory: VolumeInventory,
     pub(super) scrubbing: ScrubState,
     /// The recovery generation of each block that is being recovered. Older generations cannot write it.
@@ -58,23 +57,6 @@ pub(crate) struct Volume {
     pub(super) direct_allowed: AtomicBool,
     /// An id that is equal for volumes on the same file system, or 0 if it is unknown.
     pub(crate) disk_id: u64,
-}
-
-/// The state of a block that is being written. Its lock is held during all work on the block's files.
-#[derive(Debug, Default)]
-struct BlockSlot {
-    writing: SlotState,
-    /// Whether the slot has been removed from the map, in which case the lookup must be repeated.
-    removed: bool,
-}
-
-#[derive(Debug, Default)]
-enum SlotState {
-    #[default]
-    Empty,
-    /// A file that was listed at startup and has not been read yet.
-    Unread(GenStamp),
-    Writing(IncompleteReplica),
 }
 
 /// The space and the health of a volume. Sizes are in bytes.
@@ -134,8 +116,7 @@ impl Volume {
             let newest = blocks.entry(block).or_insert(generation);
             *newest = generation.max(*newest);
         }
-        let slot =
-            |generation| Arc::new(Mutex::new(BlockSlot { writing: SlotState::Unread(generation), removed: false }));
+        let slot = |generation| Arc::new(Mutex::new(BlockSlot::unread(generation)));
         Ok(Self {
             storage,
             root: root.to_owned(),
@@ -224,9 +205,12 @@ impl Volume {
         if self.has_failed() {
             return report;
         }
-        if let Err(error) = identity::check_present(&self.root, self.storage) {
-            self.fail(&error.to_string());
-            return VolumeReport { failed: true, ..report };
+        match identity::check_present(&self.root, self.storage) {
+            Ok(()) | Err(IdentityError::Io { .. }) => {}
+            Err(error) => {
+                self.fail(&error.to_string());
+                return VolumeReport { failed: true, ..report };
+            }
         }
         match rustix::fs::statvfs(&self.root) {
             Ok(stats) if stats.f_flag.contains(StatVfsMountFlags::RDONLY) => self.fail("it is mounted read-only"),
@@ -333,79 +317,6 @@ impl Volume {
     /// Allows a recently deleted block to be written again, because the leader has ordered a new replica.
     pub(crate) fn forget_deleted(&self, block: BlockId) {
         self.deleted.lock().forget(block);
-    }
-
-    /// Runs `work` on the incomplete replica of a block, under the lock of the block. If `work` leaves `None`, the slot
-    /// is removed.
-    pub(super) fn with_block<T>(&self, block: BlockId, work: impl FnOnce(&mut Option<IncompleteReplica>) -> T) -> T {
-        self.with_slot(block, |slot| {
-            if let Err(error) = self.create_deferred(block, slot) {
-                warn!(%block, storage = %self.storage, %error, "cannot create an empty replica; discarding it");
-            }
-            work(slot)
-        })
-    }
-
-    /// Like [`Self::with_block`], but does not create a deferred file first.
-    pub(super) fn with_slot<T>(&self, block: BlockId, work: impl FnOnce(&mut Option<IncompleteReplica>) -> T) -> T {
-        loop {
-            let slot = Arc::clone(self.blocks.lock().entry(block).or_default());
-            let mut slot = slot.lock();
-            if slot.removed {
-                continue;
-            }
-            let mut writing = match std::mem::take(&mut slot.writing) {
-                SlotState::Empty => None,
-                SlotState::Writing(writing) => Some(writing),
-                SlotState::Unread(generation) => match self.recover(block, generation, None) {
-                    Ok(writing) => Some(writing),
-                    Err(error) => {
-                        warn!(%block, %generation, storage = %self.storage, %error, "unfinished replica is unusable");
-                        if error.is_damage() {
-                            self.remove_unusable(block, generation);
-                        }
-                        None
-                    }
-                },
-            };
-            let result = work(&mut writing);
-            match writing {
-                Some(writing) => slot.writing = SlotState::Writing(writing),
-                None => {
-                    slot.removed = true;
-                    self.blocks.lock().remove(&block);
-                }
-            }
-            return result;
-        }
-    }
-
-    /// Removes a damaged file from `writing/`. No writer can resume it, and no deletion would find it.
-    fn remove_unusable(&self, block: BlockId, generation: GenStamp) {
-        if let Err(error) = fs::remove_file(writing_path(&self.root, block, generation)) {
-            warn!(%block, %generation, storage = %self.storage, %error, "cannot remove an unusable replica");
-        }
-    }
-
-    /// Returns the incomplete replicas in a bucket that currently have no writer.
-    pub(super) fn abandoned_replicas(&self, bucket: Bucket) -> Vec<(BlockId, GenStamp)> {
-        let slots: Vec<(BlockId, Arc<Mutex<BlockSlot>>)> = {
-            let blocks = self.blocks.lock();
-            let in_bucket = blocks.iter().filter(|(block, _)| Bucket::of(**block) == bucket);
-            in_bucket.map(|(block, slot)| (*block, Arc::clone(slot))).collect()
-        };
-        let if_abandoned = |(block, slot): (BlockId, Arc<Mutex<BlockSlot>>)| {
-            // A locked slot is in use, so it is not abandoned.
-            let slot = slot.try_lock()?;
-            match &slot.writing {
-                SlotState::Empty => None,
-                SlotState::Unread(generation) => Some((block, *generation)),
-                SlotState::Writing(writing) => {
-                    (writing.file.is_none() && !writing.is_deferred).then_some((block, writing.generation))
-                }
-            }
-        };
-        slots.into_iter().filter_map(if_abandoned).collect()
     }
 
     /// Returns the generations of the complete replicas of a block.

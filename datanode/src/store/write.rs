@@ -324,10 +324,12 @@ impl Volume {
 
     /// Closes the writer's file. The replica remains until another pipeline resumes it or it is deleted.
     pub(crate) fn detach_writer(&self, block: BlockId, generation: GenStamp) {
-        self.with_block(block, |slot| {
+        // This fails only for a replica that is unread, and thus has no writer.
+        let _ = self.with_block(block, |slot| {
             if let Some(replica) = slot.as_mut().filter(|replica| replica.generation == generation) {
                 replica.file = None;
             }
+            Ok(())
         });
     }
 

@@ -10,6 +10,29 @@ use types::{ByteSize, GenStamp};
 use crate::memory::MemoryMonitor;
 use crate::replica::{ReplicaLayout, SyncMarks};
 
+/// The state of a block that is being written. Its lock is held during all work on the block's files.
+#[derive(Debug, Default)]
+pub(super) struct BlockSlot {
+    pub(super) writing: SlotState,
+    /// Whether the slot has been removed from the map, in which case the lookup must be repeated.
+    pub(super) removed: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) enum SlotState {
+    #[default]
+    Empty,
+    /// A file that was listed at startup and has not been read yet.
+    Unread(GenStamp),
+    Writing(IncompleteReplica),
+}
+
+impl BlockSlot {
+    pub(super) const fn unread(generation: GenStamp) -> Self {
+        Self { writing: SlotState::Unread(generation), removed: false }
+    }
+}
+
 /// A replica that is not complete.
 #[derive(Debug)]
 pub(crate) struct IncompleteReplica {

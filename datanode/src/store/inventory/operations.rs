@@ -11,7 +11,7 @@ use types::{BlockId, GenStamp};
 use crate::identity::VolumeUsage;
 use crate::replica::{FINAL, ReplicaFileState, ReplicaLayout, directory_path, final_path, parse_name};
 use crate::store::StoreError;
-use crate::store::error::io_context;
+use crate::store::error::{io_context, read_with_retry};
 use crate::store::inventory::{ATTEMPTS, BucketCount, BucketState, InventoryBucket};
 use crate::store::volume::Volume;
 
@@ -178,7 +178,7 @@ impl Volume {
         let mut superseding_replicas = Vec::new();
         let mut previous_replica: Option<(BlockId, GenStamp)> = None;
         for (block, generation) in self.names(bucket)? {
-            let (digest, bytes) = match self.inspect(block, generation) {
+            let (digest, bytes) = match read_with_retry(|| self.inspect(block, generation)) {
                 Ok(None) => continue,
                 Ok(Some((stored, bytes))) => {
                     if previous_replica.is_some_and(|(previous_block, _)| previous_block == block) {
