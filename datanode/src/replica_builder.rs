@@ -9,6 +9,7 @@ use transfer::{DurabilityLevel, Flags, Packet};
 use types::checksum::{CHUNK, append_words};
 use types::{BlockId, BlockOffset, ByteSize, Code, GenStamp};
 
+use crate::disk_error::DiskErrorKind;
 use crate::store::{BeginWrite, StoreError, Volume};
 
 /// The size of a write in bytes. Shorter appends are buffered.
@@ -26,8 +27,17 @@ pub(crate) struct ReplicaBuilder {
     buffered: BytesMut,
     checksum: crc32fast::Hasher,
     encryptor: Option<Encryptor>,
-    /// Whether the replica started from existing bytes, which a failure must not delete.
-    is_resumed: bool,
+    start: StartingPoint,
+}
+
+/// The replica that the volume had when the builder started.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum StartingPoint {
+    Nothing,
+    /// A prefix that is being completed. A failure must not delete it.
+    Prefix,
+    /// A complete replica that does not verify. It stays until the new one is finished.
+    Damaged,
 }
 
 /// The outcome of starting a replica: its builder, or the fact that an intact replica exists.
@@ -37,34 +47,29 @@ pub(crate) enum BuildStart {
 }
 
 impl ReplicaBuilder {
-    /// Starts the replica. The result of an earlier attempt is kept if it verifies, and deleted otherwise.
+    /// Starts the replica, unless the volume has an intact one.
     pub(crate) async fn begin(
         volume: &Arc<Volume>,
         block: BlockId,
         generation: GenStamp,
         length: ByteSize,
     ) -> Result<BuildStart, (Code, String)> {
-        let exists = on_disk(volume, move |volume| {
+        let start = on_disk(volume, move |volume| {
+            // First, because an existing replica needs no free space.
+            if confirm_intact(volume, block, generation, length)? {
+                return Ok(None);
+            }
             let max_length = length.max(ByteSize::new(1));
             let begin = BeginWrite { block, generation, level: DurabilityLevel::Close, max_length, resume: None };
             volume.forget_deleted(block);
-            match volume.begin(&begin) {
-                Err(StoreError::Stale { current }) if current == generation => {
-                    if confirm_intact(volume, block, generation, length)? {
-                        return Ok(true);
-                    }
-                    volume.delete(block, generation)?;
-                    volume.forget_deleted(block);
-                    volume.begin(&begin).map(|_| false)
-                }
-                result => result.map(|_| false),
-            }
-        })
-        .await?;
-        if exists {
-            return Ok(BuildStart::AlreadyExists);
-        }
-        Ok(BuildStart::Started(Self::new(volume, block, generation, length)))
+            let is_replacement = match volume.begin(&begin) {
+                Err(StoreError::Stale { current }) if current == generation => volume.begin_replacement(&begin)?,
+                result => result.map(|_| false)?,
+            };
+            Ok(Some(if is_replacement { StartingPoint::Damaged } else { StartingPoint::Nothing }))
+        });
+        let Some(start) = start.await? else { return Ok(BuildStart::AlreadyExists) };
+        Ok(BuildStart::Started(Self { start, ..Self::new(volume, block, generation, length) }))
     }
 
     /// Like [`Self::begin`], but keeps the prefix that the volume has. The caller appends from [`Self::position`].
@@ -85,7 +90,11 @@ impl ReplicaBuilder {
         let Some(prefix) = prefix.await? else { return Self::begin(volume, block, generation, length).await };
         // A short last chunk is written again as a whole.
         let written = if prefix == length.get() { prefix } else { prefix - prefix % CHUNK as u64 };
-        Ok(BuildStart::Started(Self { written, is_resumed: true, ..Self::new(volume, block, generation, length) }))
+        Ok(BuildStart::Started(Self {
+            written,
+            start: StartingPoint::Prefix,
+            ..Self::new(volume, block, generation, length)
+        }))
     }
 
     fn new(volume: &Arc<Volume>, block: BlockId, generation: GenStamp, length: ByteSize) -> Self {
@@ -98,7 +107,7 @@ impl ReplicaBuilder {
             buffered: BytesMut::new(),
             checksum: crc32fast::Hasher::new(),
             encryptor: None,
-            is_resumed: false,
+            start: StartingPoint::Nothing,
         }
     }
 
@@ -157,12 +166,16 @@ impl ReplicaBuilder {
         Ok(checksum.finalize())
     }
 
-    /// Deletes the partial replica, unless it was resumed.
+    /// Deletes the partial replica, unless it was resumed. Reports a damaged one that it was to replace.
     pub(crate) async fn abandon(self) {
-        let Self { block, generation, is_resumed, .. } = self;
+        let Self { block, generation, start, .. } = self;
         let end = move |volume: &Volume| {
             volume.detach_writer(block, generation);
-            if is_resumed { Ok(()) } else { volume.delete(block, generation) }
+            // An earlier report could arrive after the result of the copy, and condemn the new replica.
+            if start == StartingPoint::Damaged {
+                volume.report_bad(block, generation);
+            }
+            if start == StartingPoint::Prefix { Ok(()) } else { volume.discard_unfinished(block, generation) }
         };
         // If this fails, the comparison of the inventory with the replicated state finds the leftover.
         let _ = on_disk(&self.volume, end).await;
@@ -189,11 +202,12 @@ impl ReplicaBuilder {
 
 /// Returns whether the volume has a complete and durable replica.
 fn confirm_intact(volume: &Volume, block: BlockId, generation: GenStamp, length: ByteSize) -> Result<bool, StoreError> {
-    if volume.verify(block, generation, length).is_err() {
-        return Ok(false);
+    match volume.verify(block, generation, length) {
+        // An interrupted attempt may have renamed the file without syncing the directory.
+        Ok(()) => volume.sync_final(block, generation).map(|()| true),
+        Err(error) if error.disk_error() == Some(DiskErrorKind::Resources) => Err(error),
+        Err(_) => Ok(false),
     }
-    // An interrupted attempt may have renamed the file without syncing the directory.
-    volume.sync_final(block, generation).map(|()| true)
 }
 
 /// Builds a packet with new checksums, because its chunk boundaries may differ from the source's boundaries.

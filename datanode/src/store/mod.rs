@@ -8,6 +8,7 @@
 //!    level was memory.
 //! 4. A failed sync fails the volume. It is never retried, because the kernel may have dropped the pages that it could
 //!    not write, and would then report success.
+//! 5. A read error deletes nothing, and a complete replica is replaced only by another complete one.
 
 mod append;
 mod containers;
@@ -21,6 +22,7 @@ mod journal;
 mod prefix;
 mod read;
 mod recovery;
+mod replacement;
 mod scrub;
 mod scrubbing;
 mod slots;

@@ -69,7 +69,7 @@ impl Volume {
     pub(crate) fn open_replica(&self, block: BlockId, generation: GenStamp) -> Result<ReadableReplica, StoreError> {
         self.check_alive()?;
         self.with_block(block, |slot| match slot {
-            Some(replica) if replica.generation == generation => {
+            Some(replica) if replica.generation == generation && !replica.is_replacement => {
                 let file =
                     File::open(writing_path(&self.root, block, generation)).map_err(io_context("opening a replica"))?;
                 Ok(ReadableReplica { file, extent: replica.acked.get(), complete: false, layout: replica.layout })

@@ -58,6 +58,7 @@ impl Volume {
             writeback_end: extent.length,
             name_synced: false,
             intact: false,
+            is_replacement: false,
             zeros: if marks.digest.is_some() { ZerosAhead::on(None) } else { ZerosAhead::OFF },
             cache: None,
         })

@@ -76,8 +76,17 @@ impl Volume {
     /// Reads a file that an earlier process has left in `writing/`. After a read error it stays unread, and counts as absent
     /// until a later attempt succeeds. Fails if this process lacks the resources to read it.
     fn load(&self, block: BlockId, generation: GenStamp) -> Result<SlotState, StoreError> {
-        let error = match read_with_retry(|| self.recover(block, generation, None)) {
-            Ok(writing) => return Ok(SlotState::Writing(writing)),
+        let recover = || {
+            let writing = self.recover(block, generation, None)?;
+            if !self.final_generations(block)?.contains(&writing.generation) {
+                return Ok(SlotState::Writing(writing));
+            }
+            // An interrupted replacement would hide the complete replica.
+            self.remove_unusable(block, writing.generation);
+            Ok(SlotState::Empty)
+        };
+        let error = match read_with_retry(recover) {
+            Ok(state) => return Ok(state),
             Err(error) => error,
         };
         warn!(%block, %generation, storage = %self.storage, %error, "unfinished replica is unusable");

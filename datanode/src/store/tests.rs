@@ -18,6 +18,7 @@ mod direct;
 mod directories;
 mod inventory;
 mod prefix;
+mod replacement;
 mod scrub;
 mod torn_syncs;
 mod zeros_ahead;

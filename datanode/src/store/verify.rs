@@ -87,7 +87,7 @@ impl Volume {
     pub(crate) fn is_damaged(&self, block: BlockId, generation: GenStamp, offset: u64) -> Result<bool, StoreError> {
         self.check_alive()?;
         self.with_block(block, |slot| {
-            if slot.as_ref().is_some_and(|replica| replica.generation >= generation) {
+            if slot.as_ref().is_some_and(|replica| replica.generation >= generation && !replica.is_replacement) {
                 return Ok(false);
             }
             self.containers.evict(block, generation);

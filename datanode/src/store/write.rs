@@ -82,11 +82,12 @@ impl Volume {
     }
 
     /// Returns a new, empty replica, and deletes the incomplete replica of an older writer.
-    fn create(&self, begin: &BeginWrite, old: &mut Option<IncompleteReplica>) -> Result<IncompleteReplica, StoreError> {
-        if let Some(old) = old.take() {
-            let path = writing_path(&self.root, begin.block, old.generation);
-            fs::remove_file(path).map_err(|error| self.write_failed("removing an older replica", error))?;
-        }
+    pub(super) fn create(
+        &self,
+        begin: &BeginWrite,
+        old: &mut Option<IncompleteReplica>,
+    ) -> Result<IncompleteReplica, StoreError> {
+        self.remove_unfinished(begin.block, old)?;
         Ok(IncompleteReplica {
             generation: begin.generation,
             max_length: begin.max_length,
@@ -100,9 +101,21 @@ impl Volume {
             writeback_end: 0,
             name_synced: false,
             intact: true,
+            is_replacement: false,
             zeros: ZerosAhead::OFF,
             cache: None,
         })
+    }
+
+    /// Empties the slot of a block, and removes the file of its replica.
+    pub(super) fn remove_unfinished(
+        &self,
+        block: BlockId,
+        slot: &mut Option<IncompleteReplica>,
+    ) -> Result<(), StoreError> {
+        let Some(replica) = slot.take() else { return Ok(()) };
+        let path = writing_path(&self.root, block, replica.generation);
+        fs::remove_file(path).map_err(|error| self.write_failed("removing an unfinished replica", error))
     }
 
     /// Creates the file of a replica if it was deferred. On an error the replica is discarded.
@@ -162,14 +175,10 @@ impl Volume {
         generation: GenStamp,
         slot: &mut Option<IncompleteReplica>,
     ) -> Result<(), StoreError> {
-        if let Some(older_replica) = slot.take() {
-            let path = writing_path(&self.root, block, older_replica.generation);
-            fs::remove_file(path).map_err(|error| self.write_failed("removing an older replica", error))?;
-        }
+        self.remove_unfinished(block, slot)?;
         let path = final_path(&self.root, block, generation);
-        let size = self.size_of(block, generation);
         let change = self.inventory.change(block);
-        let stored = self.inspect(block, generation).ok().flatten().map(|(stored, _)| stored);
+        let (stored, size) = self.describe_final(block, generation);
         let write_error = |error| self.write_failed("reopening a replica", error);
         match (fs::rename(&path, writing_path(&self.root, block, generation)), self.containers.entry(block, generation))
         {
@@ -291,11 +300,21 @@ impl Volume {
         let header = self.header(block, generation, replica.max_length, state);
         self.remove_zeros(file, replica)?;
         let change = self.inventory.change(block);
+        let replaced = replica.is_replacement.then(|| self.describe_final(block, generation));
         self.finish_file(file, &header, level)?;
+        if let Some((stored, size)) = &replaced {
+            change.deleted(block, generation, stored.as_ref(), *size);
+        }
         let size = file.metadata().map_or(0, |metadata| metadata.blocks() * 512);
         change.stored(&Stored { block, generation, length: ByteSize::new(replica.written.length) }, size);
         drop(change);
         *slot = None;
+        if replaced.is_some() {
+            // The rename has replaced a file, but only hides a record.
+            self.containers
+                .remove(block, generation)
+                .map_err(|error| self.write_failed("deleting a replica", error))?;
+        }
         self.remove_older(block, generation)
     }
 
@@ -363,8 +382,7 @@ impl Volume {
         for generation in self.final_generations(block)?.into_iter().filter(|candidate| should_remove(*candidate)) {
             let path = final_path(&self.root, block, generation);
             let change = self.inventory.change(block);
-            let stored = self.inspect(block, generation).ok().flatten().map(|(stored, _)| stored);
-            let size = self.size_of(block, generation);
+            let (stored, size) = self.describe_final(block, generation);
             let result = match fs::remove_file(path) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
                 Ok(()) | Err(_) => self.containers.remove(block, generation),
@@ -373,6 +391,11 @@ impl Volume {
             change.deleted(block, generation, stored.as_ref(), size);
         }
         Ok(())
+    }
+
+    /// Returns the entry of a complete replica in the inventory, unless its header is unusable, and its size on disk.
+    fn describe_final(&self, block: BlockId, generation: GenStamp) -> (Option<Stored>, u64) {
+        (self.inspect(block, generation).ok().flatten().map(|(stored, _)| stored), self.size_of(block, generation))
     }
 
     fn header(

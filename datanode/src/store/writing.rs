@@ -55,6 +55,8 @@ pub(crate) struct IncompleteReplica {
     pub(super) name_synced: bool,
     /// Whether no bytes can have been lost, because this process received all of them or the replica was complete.
     pub(super) intact: bool,
+    /// Whether the volume has a complete replica of the same generation, which readers get until this one is finished.
+    pub(super) is_replacement: bool,
     pub(super) zeros: ZerosAhead,
     /// The monitor that decides whether large packets use the page cache. Only the first replica of a block has one.
     pub(super) cache: Option<Arc<MemoryMonitor>>,
