@@ -103,6 +103,12 @@ impl TaskSenders {
                 return true;
             }
         };
+        if let (TaskKey::Check(storage, block, _), Some(v1::task::Kind::Check(check))) = (&key, &task.kind)
+            && check.cancels_deletion
+        {
+            let deletion = |bound| TaskKey::Delete(*storage, *block, GenStamp::new(bound), bound);
+            self.active_keys.lock().extract_if(deletion(0)..=deletion(u64::MAX), |_| true).for_each(drop);
+        }
         let queue = match key {
             TaskKey::Delete(..) => &self.deletes,
             TaskKey::Copy(..)
@@ -172,7 +178,9 @@ pub(crate) async fn run(node: Arc<NodeContext>, receivers: TaskReceivers, stop: 
         tokio::select! {
             () = stop.cancelled() => break,
             Some(queued_task) = deletes.recv() => {
-                if node.is_current(queued_task.term) {
+                // No check starts during a deletion, so one that cancels it either prevents it or finds the replica gone.
+                let is_cancelled = !active_keys.lock().contains(&queued_task.key);
+                if node.is_current(queued_task.term) && !is_cancelled {
                     let error = delete(&node, &queued_task.key).await.err();
                     node.add_result(v1::TaskResult { task: Some(queued_task.task), error, ..v1::TaskResult::default() });
                 }
@@ -403,5 +411,40 @@ async fn on_volume<T: Send + 'static>(
     match volume.disk.run(move || work(&job_volume)).await {
         Ok(result) => result.map_err(|error| (error.code(), error.to_string())),
         Err(error) => Err((Code::Io, error.to_string())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use types::InodeId;
+
+    use super::*;
+
+    #[test]
+    fn check_cancels_only_the_deletions_of_its_replica() {
+        let (senders, receivers) = queues();
+        let add = |kind| assert!(senders.add(Term::new(1), v1::Task { kind: Some(kind) }));
+        let block = |number| Some(BlockId::new(InodeId::new(7), number).into());
+        for number in 0..3 {
+            add(v1::task::Kind::Delete(v1::DeleteReplica {
+                storage: vec![1; 16],
+                block: block(number),
+                generation: 2,
+                due: 5,
+            }));
+        }
+        for (number, cancels_deletion) in [(0, false), (1, true)] {
+            let storage = vec![1; 16];
+            add(v1::task::Kind::Check(v1::CheckReplica {
+                storage,
+                block: block(number),
+                generation: 3,
+                length: 1,
+                cancels_deletion,
+            }));
+        }
+        let deleted_block =
+            |key: &TaskKey| if let TaskKey::Delete(_, block, ..) = key { Some(block.number()) } else { None };
+        assert_eq!(receivers.active_keys.lock().iter().filter_map(deleted_block).collect::<Vec<_>>(), [0, 2]);
     }
 }

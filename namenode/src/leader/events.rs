@@ -94,6 +94,8 @@ pub(super) struct RoundEvents {
     /// Blocks that have gained or lost a replica on a disk, so that their next step may be due.
     pub(super) changed: BTreeSet<BlockId>,
     pub(super) failed_copies: Vec<BlockId>,
+    /// Blocks that list a leaving replica or a damaged orphan again.
+    pub(super) retained: Vec<BlockId>,
 }
 
 impl RoundEvents {

@@ -185,14 +185,18 @@ impl DueRanges {
         if self.beyond.is_some_and(|beyond| due_time > beyond) { self.until } else { due_time.max(self.until) }
     }
 
-    /// Returns up to `limit` replicas of a storage that may be deleted now.
+    /// Returns up to `limit` replicas of a storage that may be deleted now. Those whose due time has passed begin after `cursor`.
     pub(crate) fn replicas(
         self,
         state: &dyn View,
-        storage: StorageId,
+        (storage, cursor): (StorageId, Option<&DeletedReplica>),
         limit: usize,
     ) -> Result<Vec<DeletedReplica>, ViewError> {
-        let mut replicas = query::due_deletes(state, storage, self.until, limit)?;
+        let mut replicas = match cursor {
+            Some(_) => query::removals(state, storage, cursor, limit)?,
+            None => query::due_deletes(state, storage, self.until, limit)?,
+        };
+        replicas.retain(|replica| replica.due <= self.until);
         let shortened_range =
             self.beyond.filter(|beyond| *beyond >= self.until).map(|beyond| (beyond, self.retained_from));
         let released_range = (self.retained_from, self.released.saturating_add(RETAINED));

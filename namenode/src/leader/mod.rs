@@ -10,12 +10,14 @@
 //! 5. A replica counts as damaged only when its own datanode reports it, because data that others reject may have been
 //!    corrupted in transit.
 //! 6. Every step that gives up redundancy carries the outages, and `apply` refuses it if it would lower a margin.
+//! 7. Only the task `deletion` orders deletions, and those of live blocks pass the gate in `namespace::deletion`.
 
 mod brake;
 mod candidates;
 mod context;
 mod counters;
 mod events;
+mod evidence;
 mod grace;
 mod inventories;
 mod job_progress;

@@ -4,22 +4,23 @@
 
 mod assignment;
 mod copies;
+mod deletions;
 mod table;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::Sender;
-use namespace::command::DeletedReplica;
 use namespace::repair::Urgency;
 use namespace::row::{BlockLocation, BlockRow};
 use nonpoison::{Mutex, MutexGuard};
 use proto::v1;
-use types::{BlockId, ByteSize, Code, GenStamp, InodeId, NodeId, StorageId, Timestamp};
+use types::{BlockId, ByteSize, Code, GenStamp, NodeId, StorageId};
 
 pub(crate) use copies::CopyBudget;
 use copies::CopyQueues;
 pub(super) use copies::PlannedCopy;
+use deletions::DeletionOrder;
 use table::OrderTable;
 
 /// The limit on queued and running copies per volume, and separately on verifications. The total is clamped to the next
@@ -34,8 +35,6 @@ const MAX_CHECKS_PER_REPLY: usize = 256;
 const DESCRIPTION_LIMIT: usize = 1024;
 /// How long to wait for the result of a step before sending it again.
 const ORDER_RETRY: Duration = Duration::from_secs(5);
-/// A deletion without a result for this long is forgotten, and then found again in the state.
-const DELETE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// An order to start a scrub pass.
 #[derive(Debug)]
@@ -45,6 +44,14 @@ struct ScrubOrder {
 }
 
 type ReplicaKey = (StorageId, BlockId, GenStamp);
+
+/// An order to verify a replica.
+#[derive(Debug, Clone, Copy)]
+struct CheckOrder {
+    length: ByteSize,
+    /// Whether the datanode first drops its queued deletions of the replica.
+    cancels_deletion: bool,
+}
 
 /// A verification whose result is awaited.
 #[derive(Debug)]
@@ -67,11 +74,10 @@ pub(crate) struct VerificationResult {
 struct PendingOrders {
     volumes: usize,
     copies: CopyQueues,
-    /// The lengths of replicas that may be damaged or lost.
-    checks: OrderTable<ReplicaKey, ByteSize>,
+    /// The verifications of replicas that may be damaged or lost, or on which a deletion depends.
+    checks: OrderTable<ReplicaKey, CheckOrder>,
     awaited_checks: OrderTable<ReplicaKey, AwaitedCheck>,
-    /// The replicas to delete, with their due times.
-    deletions: OrderTable<ReplicaKey, Timestamp>,
+    deletions: OrderTable<ReplicaKey, DeletionOrder>,
     /// The steps of recoveries, compactions and stripes.
     steps: OrderTable<(BlockId, StorageId), v1::task::Kind>,
     scrubs: BTreeMap<NodeId, ScrubOrder>,
@@ -167,7 +173,10 @@ impl DatanodeOrders {
         let mut tasks = self.tasks();
         let has_capacity = tasks.checks.len() < tasks.limit();
         if has_capacity {
-            tasks.checks.entry(location.node, (location.storage, block, generation), || length);
+            tasks.checks.entry(location.node, (location.storage, block, generation), || CheckOrder {
+                length,
+                cancels_deletion: false,
+            });
         }
         has_capacity
     }
@@ -214,11 +223,6 @@ impl DatanodeOrders {
     /// Withdraws the copies that no datanode has begun, except for moves.
     pub(super) fn withdraw_copies(&self) {
         self.tasks().copies.remove_waiting_repairs();
-    }
-
-    /// Withdraws the deletions that no datanode has been given.
-    pub(super) fn withdraw_deletions(&self) {
-        self.tasks().deletions.retain(|_, deletion| deletion.sent.is_some());
     }
 
     /// Abandons overdue copies and verifications, and the copies and descriptions of lost volumes. Returns the blocks of the copies.
@@ -296,35 +300,6 @@ impl DatanodeOrders {
         }
     }
 
-    pub(super) fn pending_deletions(&self) -> usize {
-        self.tasks().deletions.len()
-    }
-
-    /// Returns how many more deletions a volume may be given.
-    pub(super) fn deletion_capacity(&self, storage: StorageId, limit: usize) -> usize {
-        let first = (storage, BlockId::new(InodeId::new(0), 0), GenStamp::new(0));
-        limit.saturating_sub(self.tasks().deletions.keys(first..).take_while(|key| key.0 == storage).count())
-    }
-
-    /// Orders up to `capacity` of these deletions, skipping those that are already ordered.
-    pub(super) fn offer_deletions(&self, location: BlockLocation, due_replicas: &[DeletedReplica], capacity: usize) {
-        let deletions = &mut self.tasks().deletions;
-        let limit = deletions.len() + capacity;
-        for replica in due_replicas {
-            if deletions.len() < limit {
-                deletions.entry(location.node, (location.storage, replica.block, replica.generation), || replica.due);
-            }
-        }
-    }
-
-    /// Removes the orders of deletions that the state has recorded.
-    pub(super) fn finish_deletions(&self, storage: StorageId, replicas: &[DeletedReplica]) {
-        let mut tasks = self.tasks();
-        for replica in replicas {
-            tasks.deletions.remove(&(storage, replica.block, replica.generation));
-        }
-    }
-
     /// Returns the orders for a heartbeat reply: all steps and deletions of the datanode, some verifications, and
     /// copies within its budget.
     pub(crate) fn dispatch(&self, node: NodeId, budget: CopyBudget) -> Vec<v1::Task> {
@@ -341,28 +316,30 @@ impl DatanodeOrders {
             scrub.sent_at = Some(now);
             orders.push(v1::Task { kind: Some(v1::task::Kind::Scrub(v1::Scrub { pass: scrub.pass, cancel: false })) });
         }
-        tasks.deletions.expire(node, now, DELETE_TIMEOUT);
-        orders.extend(tasks.deletions.send(node, now, Duration::MAX).map(|(key, due)| delete_task(key, *due)));
+        orders.extend(deletions::dispatch(&mut tasks.deletions, node, now));
         let checks = tasks.checks.send(node, now, Duration::MAX).take(MAX_CHECKS_PER_REPLY);
-        orders.extend(checks.map(|(key, length)| check_task(key, *length)));
+        orders.extend(checks.map(|(key, check)| check_task(key, *check)));
         let checks = tasks.awaited_checks.send(node, now, Duration::MAX).take(MAX_CHECKS_PER_REPLY);
-        orders.extend(checks.map(|(key, check)| check_task(key, check.length)));
+        orders.extend(
+            checks.map(|(key, check)| check_task(key, CheckOrder { length: check.length, cancels_deletion: false })),
+        );
         orders.extend(tasks.copies.dispatch(node, budget, now));
         orders
     }
 }
 
-fn delete_task((storage, block, generation): ReplicaKey, due: Timestamp) -> v1::Task {
+fn check_task(
+    (storage, block, generation): ReplicaKey,
+    CheckOrder { length, cancels_deletion }: CheckOrder,
+) -> v1::Task {
     let storage = storage.as_bytes().to_vec();
-    let delete =
-        v1::DeleteReplica { storage, block: Some(block.into()), generation: generation.get(), due: due.nanos() };
-    v1::Task { kind: Some(v1::task::Kind::Delete(delete)) }
-}
-
-fn check_task((storage, block, generation): ReplicaKey, length: ByteSize) -> v1::Task {
-    let storage = storage.as_bytes().to_vec();
-    let check =
-        v1::CheckReplica { storage, block: Some(block.into()), generation: generation.get(), length: length.get() };
+    let check = v1::CheckReplica {
+        storage,
+        block: Some(block.into()),
+        generation: generation.get(),
+        length: length.get(),
+        cancels_deletion,
+    };
     v1::Task { kind: Some(v1::task::Kind::Check(check)) }
 }
 

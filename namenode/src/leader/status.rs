@@ -12,6 +12,7 @@ use types::{ClusterLevel, InodeId};
 use super::brake::RepairBrake;
 use super::candidates::CandidateQueues;
 use super::counters::TaskCounters;
+use super::evidence::RecentEvidence;
 use super::grace::GracePeriod;
 use super::inventories::Inventories;
 use super::lock_recalls::LockRecalls;
@@ -31,6 +32,7 @@ use crate::settings::NamenodeSettings;
 #[derive(Debug, Default)]
 pub(crate) struct LeaderStatus {
     pub(crate) orders: DatanodeOrders,
+    pub(super) evidence: RecentEvidence,
     pub(crate) brake: RepairBrake,
     pub(super) candidates: CandidateQueues,
     pub(crate) inventories: Inventories,
@@ -103,6 +105,7 @@ impl LeaderStatus {
     /// Discards the state of the previous term.
     pub(super) fn clear(&self) {
         self.orders.clear();
+        self.evidence.clear();
         self.brake.clear();
         self.candidates.close();
         self.inventories.clear();

@@ -74,7 +74,8 @@ pub(super) async fn reclaim(service: &Arc<ServiceContext>, until: Timestamp) -> 
         service.leader.grace.due(period, time, BackupsRow::load(&state).map_err(internal_error)?, Instant::now());
     let mut remaining_replicas = u64::from(query::garbage_pending(&state).map_err(internal_error)?);
     for storage in volumes_with_removals(service, &state).map_err(internal_error)? {
-        remaining_replicas += due_ranges.replicas(&state, storage, MAX_COUNTED).map_err(internal_error)?.len() as u64;
+        remaining_replicas +=
+            due_ranges.replicas(&state, (storage, None), MAX_COUNTED).map_err(internal_error)?.len() as u64;
     }
     info!(left = remaining_replicas, "reclaiming the space of removed files");
     let wait_ms = service.leader.grace.remaining_holdoff(Instant::now()).as_millis() as u64;

@@ -239,8 +239,13 @@ async fn reports_on_foreign_replicas_are_ignored() {
     let bad_replica =
         |host: u8| v1::BadReplica { storage: vec![host; 16], block: block.block, generation: block.generation };
 
-    let check =
-        v1::CheckReplica { storage: vec![1; 16], block: block.block, generation: block.generation, length: 1000 };
+    let check = v1::CheckReplica {
+        storage: vec![1; 16],
+        block: block.block,
+        generation: block.generation,
+        length: 1000,
+        cancels_deletion: false,
+    };
     let loss_result = v1::TaskResult {
         task: Some(v1::Task { kind: Some(TaskKind::Check(check)) }),
         error: Some(proto::error(types::Code::NotFound, "replica not found")),

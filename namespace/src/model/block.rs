@@ -33,6 +33,21 @@ pub enum BlockState {
     Pending,
 }
 
+/// The state of a replica on its disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[cbor(index_only)]
+pub enum ReplicaCondition {
+    /// The replica is complete and matches its checksums.
+    #[n(0)]
+    Intact,
+    /// Some of its chunks are unreadable or do not match their checksums.
+    #[n(1)]
+    Damaged,
+    /// The volume has at most a prefix of the block, or an earlier generation.
+    #[n(2)]
+    Partial,
+}
+
 /// The stored state of a block.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct BlockRow {
@@ -52,7 +67,7 @@ pub struct BlockRow {
     #[n(5)]
     pub bad: Vec<BlockLocation>,
     /// Replicas whose deletion is scheduled but not yet confirmed. They are never read, and their volumes are not used
-    /// as copy targets, because the pending deletion could remove the new copy.
+    /// as copy targets, because the pending deletion could remove the new copy. One that the block needs is listed again.
     #[n(6)]
     #[cbor(default)]
     pub leaving: Vec<BlockLocation>,

@@ -86,6 +86,8 @@ pub enum InventoryVerdict {
     Check { generation: GenStamp, length: ByteSize },
     /// The block can use this replica. Verify it fully, and then list it.
     Adopt,
+    /// List the replica as damaged. Its block has no good replica, so its intact chunks may be the last.
+    AdoptDamaged,
     /// Delete the replica, which is not needed.
     Drop,
 }
@@ -142,6 +144,13 @@ pub fn judge(
                 InventoryVerdict::Drop if matches_row(row, stored) => InventoryVerdict::Adopt,
                 verdict => verdict,
             }
+        }
+        (ExpectedReplica::Row(row) | ExpectedReplica::Restored(row), Difference::Damaged { generation, .. })
+            if (*generation, row.state) == (row.generation, BlockState::Committed)
+                && !row.is_listed_on(storage)
+                && repair::health(row, facts).missing() =>
+        {
+            InventoryVerdict::AdoptDamaged
         }
         // The listed replicas may not exist, so the intact chunks of this one may be the last.
         (ExpectedReplica::Restored(row), Difference::Damaged { generation, .. }) if *generation == row.generation => {
@@ -210,8 +219,7 @@ fn judge_unexpected(row: &BlockRow, storage: StorageId, stored: &Stored, facts: 
     if stored.generation <= row.generation { InventoryVerdict::Drop } else { InventoryVerdict::Wait }
 }
 
-/// Decides about an unfinished or damaged replica. It cannot be adopted, and a block that is complete elsewhere does not
-/// need it.
+/// Decides about an unfinished or damaged replica. A block that is complete elsewhere does not need it.
 fn judge_unusable(row: &BlockRow, storage: StorageId, generation: GenStamp, facts: &ClusterFacts) -> InventoryVerdict {
     let is_listed = row.is_listed_on(storage);
     // Only an unlisted replica of a fully replicated block is dropped (invariants 1 and 2).

@@ -4,6 +4,7 @@ pub mod availability;
 pub mod balance;
 pub mod candidates;
 pub mod compaction;
+pub mod deletion;
 mod facts;
 pub mod inventory;
 pub mod media;

@@ -2,7 +2,8 @@
 //!
 //! 1. No plan removes the last good replica on a live storage, or goes below the wanted number of them.
 //! 2. No plan puts two replicas on one host, except to move one off a volume that is drained.
-//! 3. A replica is never copied to a storage that holds, or is still deleting, one of the same block, except to complete a former one.
+//! 3. A replica is never copied to a storage that holds, or is still deleting, one of the same block, except to complete a former one
+//!    or to replace a damaged one of a block without a good one.
 //! 4. A replica on a draining datanode or volume is a source but does not count. One on a datanode in maintenance
 //!    counts even while it is offline, but never justifies a removal.
 //! 5. A block with enough replicas in too few racks first gets a copy in another rack. One of the replicas that share a
@@ -155,7 +156,7 @@ pub(super) fn plan_for(
     let counted: Vec<&VolumeFacts> = row.replicas.iter().filter_map(|location| facts.counted(location)).collect();
     let planner = CopyPlanner { row, facts, counted: &counted, purpose, seed: block_seed(block, seed) };
     if count_hosts(counted.iter().copied()) < wanted_copies {
-        return Some((urgency(false), planner.copy_to_any_rack().or_else(|| drop_corrupt_replica(row))?));
+        return Some((urgency(false), planner.copy_to_any_rack().or_else(|| drop_corrupt_replica(row, facts))?));
     }
     // Only live replicas that are not draining can justify a removal (invariant 4).
     let reliable_volumes: Vec<&VolumeFacts> =
@@ -174,11 +175,26 @@ pub(super) fn plan_for(
 
 /// Returns a copy for a block without a good replica, from its former replicas and the intact chunks of damaged ones. It may fail.
 pub fn salvage(block: BlockId, row: &BlockRow, facts: &ClusterFacts, seed: u64) -> Option<RepairStep> {
-    let has_sources = facts.sources(&row.bad).len() >= 2 || !facts.sources(row.former()).is_empty();
-    let is_possible =
-        row.state == BlockState::Committed && row.stripe.is_none() && health(row, facts).missing() && has_sources;
     let planner = CopyPlanner { row, facts, counted: &[], purpose: Purpose::Protection, seed: block_seed(block, seed) };
-    if is_possible { planner.copy_to_any_rack() } else { None }
+    if is_salvageable(row, facts) { planner.copy_to_any_rack() } else { None }
+}
+
+/// Like [`salvage`], but builds the copy beside a damaged replica, which it then replaces. It may thus use the work reserve.
+///
+/// Datanodes below cluster level 5 would delete the damaged replica first.
+pub fn salvage_in_place(row: &BlockRow, facts: &ClusterFacts) -> Option<RepairStep> {
+    let planner = CopyPlanner { row, facts, counted: &[], purpose: Purpose::FreeingSpace, seed: 0 };
+    let has_room = |location: &BlockLocation| {
+        let volume = facts.live(location).filter(|_| availability::is_running(location, facts));
+        volume.is_some_and(|volume| facts.usable_space(&volume.candidate, planner.purpose) >= row.length)
+    };
+    let target = row.bad.iter().copied().find(has_room).filter(|_| is_salvageable(row, facts))?;
+    Some(planner.copy_to(target))
+}
+
+fn is_salvageable(row: &BlockRow, facts: &ClusterFacts) -> bool {
+    let has_sources = facts.sources(&row.bad).len() >= 2 || !facts.sources(row.former()).is_empty();
+    row.state == BlockState::Committed && row.stripe.is_none() && health(row, facts).missing() && has_sources
 }
 
 /// Returns the replicas that must be read and found good before a surplus one is removed.
@@ -293,9 +309,10 @@ pub(super) fn block_seed(block: BlockId, seed: u64) -> u64 {
     seed ^ block.inode().get().rotate_left(32) ^ u64::from(block.number())
 }
 
-/// Drops a damaged replica, which may occupy the only possible target. The caller has checked that a live good one
-/// exists.
-fn drop_corrupt_replica(row: &BlockRow) -> Option<RepairStep> {
+/// Drops a damaged replica, which may occupy the only possible target. Without a good one that can be verified, the gate
+/// of deletions would list it again.
+fn drop_corrupt_replica(row: &BlockRow, facts: &ClusterFacts) -> Option<RepairStep> {
+    availability::dependable(row, facts).next()?;
     row.bad.first().map(|replica| RepairStep::DropBad { replica: *replica })
 }
 
@@ -318,12 +335,13 @@ fn plan_cleanup(
     wanted_copies: usize,
     seed: u64,
 ) -> Option<RepairStep> {
+    availability::dependable(row, facts).next()?;
     if let Some(replica) =
         row.bad.first().or_else(|| row.former().iter().find(|former| is_replaced(former, row, facts)))
     {
         return Some(RepairStep::DropBad { replica: *replica });
     }
-    if row.replicas.len() <= wanted_copies || availability::dependable(row, facts).next().is_none() {
+    if row.replicas.len() <= wanted_copies {
         return None;
     }
     let is_lost = |location: &&BlockLocation| facts.live(location).is_none() && facts.counted(location).is_none();

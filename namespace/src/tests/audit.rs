@@ -364,6 +364,17 @@ fn internal_commands() -> Vec<(Command, &'static str)> {
         (TrimStripe { stripe, homes: Vec::new(), blocks: Vec::new() }.into(), "TrimStripe"),
         (Command::from(CommitStripes::default()).keeping_margin(Default::default(), Default::default), "CommitStripes"),
         (ReinstateReplica { block, generation, storage: storage(1) }.into(), "ReinstateReplica"),
+        (
+            RetainReplica {
+                block,
+                generation,
+                location: location(1),
+                condition: crate::row::ReplicaCondition::Intact,
+                removal: None,
+            }
+            .into(),
+            "RetainReplica",
+        ),
         (RecordDescription { block, generation, storage: storage(1) }.into(), "RecordDescription"),
         (ForgetReplica { block, generation, storage: storage(1) }.into(), "ForgetReplica"),
         (AdoptStripe { description: super::golden::stripes::description() }.into(), "AdoptStripe"),

@@ -14,7 +14,9 @@ impl DatanodeOrders {
         let tasks = self.tasks();
         let step = |replica: &ReportedReplica| tasks.steps.get(node, &(replica.block, replica.storage));
         match outcome {
-            TaskOutcome::Deleted { replica, due, .. } => tasks.deletions.get(node, &key(replica)) == Some(due),
+            TaskOutcome::Deleted { replica, due, .. } => {
+                tasks.deletions.get(node, &key(replica)).is_some_and(|order| order.due == *due)
+            }
             TaskOutcome::Copied { replica, instead_of, .. } => {
                 let instead_of = instead_of.as_ref().map_or(&[][..], |storage| storage.as_bytes());
                 tasks.copies.get(replica.block).is_some_and(|copy| {

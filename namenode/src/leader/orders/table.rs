@@ -75,10 +75,14 @@ impl<K: Ord + Copy, T> OrderTable<K, T> {
         }
     }
 
-    /// Removes the orders of a datanode that have had no result for too long.
-    pub(super) fn expire(&mut self, node: NodeId, now: Instant, timeout: Duration) {
+    pub(super) fn tasks_of(&self, node: NodeId) -> impl Iterator<Item = &T> {
+        self.nodes.get(&node).into_iter().flat_map(BTreeMap::values).map(|order| &order.task)
+    }
+
+    /// Removes the expired orders of a datanode.
+    pub(super) fn expire(&mut self, node: NodeId, has_expired: impl Fn(&PendingOrder<T>) -> bool) {
         let Some(orders) = self.nodes.get_mut(&node) else { return };
-        for (key, _) in orders.extract_if(.., |_, order| order.is_overdue(now, timeout)) {
+        for (key, _) in orders.extract_if(.., |_, order| has_expired(order)) {
             self.owners.remove(&key);
         }
     }

@@ -1,3 +1,6 @@
+use namespace::command::DeletedReplica;
+use types::{InodeId, Timestamp};
+
 use super::copies::COPY_RETRY;
 use super::*;
 
@@ -120,9 +123,10 @@ fn deletion_is_sent_once() {
     let orders = DatanodeOrders::default();
     let due_replica =
         |inode| DeletedReplica { due: Timestamp::EPOCH, block: block(inode), generation: GenStamp::FIRST };
-    orders.offer_deletions(LOCATION, &[due_replica(1), due_replica(2)], 1);
+    let expires_at = Instant::now() + BUDGET.timeout;
+    orders.offer_deletions(LOCATION, &[due_replica(1), due_replica(2)], 1, expires_at);
     assert_eq!(orders.dispatch(NodeId::new(1), ZERO_TIMEOUT).len(), 1);
-    orders.offer_deletions(LOCATION, &[due_replica(1), due_replica(2)], 9);
+    orders.offer_deletions(LOCATION, &[due_replica(1), due_replica(2)], 9, expires_at);
     assert_eq!(orders.dispatch(NodeId::new(1), ZERO_TIMEOUT).len(), 1);
     assert_eq!(orders.deletion_capacity(LOCATION.storage, 5), 3);
     orders.finish_deletions(LOCATION.storage, &[due_replica(1), due_replica(2)]);
@@ -219,4 +223,12 @@ fn verification_is_sent_again_after_its_datanode_restarts() {
     assert_eq!(orders.dispatch(LOCATION.node, BUDGET), []);
     orders.resend_checks(LOCATION.node);
     assert_eq!(orders.dispatch(LOCATION.node, BUDGET), first);
+}
+
+#[test]
+fn expired_deletion_is_not_sent() {
+    let orders = DatanodeOrders::default();
+    let replica = DeletedReplica { due: Timestamp::EPOCH, block: block(1), generation: GenStamp::FIRST };
+    orders.offer_deletions(LOCATION, &[replica], 1, Instant::now());
+    assert_eq!((orders.dispatch(LOCATION.node, BUDGET), orders.pending_deletions()), (vec![], 0));
 }

@@ -12,13 +12,13 @@ mod passes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use namespace::command::{AddReplica, Command, DropUnlisted, OrphanReplica};
+use namespace::command::{AddReplica, Command, DropUnlisted, OrphanReplica, RetainReplica};
 use namespace::inventory::{self, Difference, ExpectedReplica, InventorySlice, InventoryVerdict};
 use namespace::query;
 use namespace::repair::{self, ClusterFacts, Urgency};
 use namespace::replica_index::BlockCursor;
 use namespace::restore;
-use namespace::row::{BlockLocation, BlockRow};
+use namespace::row::{BlockLocation, BlockRow, ReplicaCondition};
 use namespace::view::ViewError;
 use tracing::{debug, info, warn};
 use types::inventory::{Digest, ReplicaChange, Stored};
@@ -144,8 +144,10 @@ struct OrphanActions {
     drops: BTreeMap<StorageId, (BlockLocation, Vec<OrphanReplica>)>,
     /// Per storage, the first block and the number of replicas whose inode was never allocated.
     foreign: BTreeMap<StorageId, (BlockId, u64)>,
-    /// The commands that list replicas without a copy order, in safe mode and after a restore.
+    /// The commands that list replicas without a copy order: damaged ones, and all in safe mode and after a restore.
     adoptions: Vec<Command>,
+    /// The blocks of the damaged ones.
+    retained: Vec<BlockId>,
     /// The replicas whose blocks are being copied.
     postponed_replicas: Vec<(BlockLocation, Stored)>,
     /// Whether an order was skipped because the queue was full.
@@ -182,6 +184,7 @@ impl LeaderTask for InventoryComparison {
                 debug!(%error, "cannot add a discovered replica");
             }
         }
+        events.retained.extend(orphans.retained);
         self.postponed_replicas
             .extend(orphans.postponed_replicas.into_iter().take(MAX_POSTPONED - self.postponed_replicas.len()));
         self.has_deferred_work |= orphans.has_deferred_work;
@@ -424,6 +427,13 @@ fn handle_difference(
             info!(%block, storage = %location.storage, "adopting an orphan replica");
             adopt(ctx, block, row, location, facts);
         }
+        (InventoryVerdict::AdoptDamaged, ..) if ctx.level < RetainReplica::SINCE => {}
+        (InventoryVerdict::AdoptDamaged, Some(row), _) => {
+            info!(%block, storage = %location.storage, "adopting a damaged orphan of a block without a good replica");
+            let (generation, condition) = (row.generation, ReplicaCondition::Damaged);
+            orphans.adoptions.push(RetainReplica { block, generation, location, condition, removal: None }.into());
+            orphans.retained.push(block);
+        }
         (
             InventoryVerdict::Drop,
             _,
@@ -435,7 +445,8 @@ fn handle_difference(
             let (_, replicas) = orphans.drops.entry(location.storage).or_insert_with(|| (location, Vec::new()));
             replicas.push(OrphanReplica { block, generation: *generation });
         }
-        (InventoryVerdict::Adopt, None, _) | (InventoryVerdict::Drop, _, Difference::Missing(_)) => {
+        (InventoryVerdict::Adopt | InventoryVerdict::AdoptDamaged, None, _)
+        | (InventoryVerdict::Drop, _, Difference::Missing(_)) => {
             unreachable!("a drop needs a stored replica, and an adoption needs a block row")
         }
     }

@@ -2,12 +2,14 @@
 //! paused.
 
 use std::collections::BTreeMap;
+use std::time::Instant;
 
 use namespace::command::{
     AddReplica, Command, DeletedReplica, ForgetReplica, RecordDescription, ReinstateReplica, ReplicasDeleted,
     ReportBadReplica,
 };
-use namespace::row::{BlockLocation, BlockState};
+use namespace::deletion::ReplicaEvidence;
+use namespace::row::{BlockLocation, BlockState, ReplicaCondition};
 use namespace::view::ViewError;
 use namespace::{margin, query, restore};
 use tracing::{debug, info, warn};
@@ -39,6 +41,7 @@ impl LeaderTask for ReplicaReports {
         let mut batch = ReportBatch::default();
         for replica in std::mem::take(&mut events.bad) {
             warn!(block = %replica.block, storage = %replica.storage, "replica is damaged");
+            record_evidence(ctx, &replica, Some(Code::Corrupt));
             batch.report_bad(replica);
         }
         for (node, outcome) in std::mem::take(&mut events.outcomes) {
@@ -84,6 +87,7 @@ impl ReportBatch {
             TaskOutcome::Checked { replica, error } => {
                 let ReportedReplica { storage, block, generation } = replica;
                 orders.finish_check(storage, block, generation, error);
+                record_evidence(ctx, &replica, error);
                 self.handle_verification(ctx, replica, error)?;
             }
             TaskOutcome::Described { replica: ReportedReplica { storage, block, generation }, error } => {
@@ -124,6 +128,10 @@ impl ReportBatch {
                     events.suspected.push(ReportedReplica { storage: source, block, generation });
                 }
                 let location = BlockLocation { node, storage };
+                // The datanode has read the copy back.
+                if error.is_none() {
+                    record_evidence(ctx, &replica, None);
+                }
                 match (error, instead_of) {
                     (None, Some(source)) => {
                         debug!(%node, %block, "replica copied to replace another");
@@ -133,7 +141,12 @@ impl ReportBatch {
                         debug!(%node, %block, "replica copied");
                         events.changed.insert(block);
                         ctx.status.counters.record_done(BackgroundTask::Repair, 1);
-                        self.commands.push(Command::AddReplica(AddReplica { block, generation, location }));
+                        let row = query::block(&ctx.store.state().snapshot(), block)?;
+                        let replaces_damaged = row.is_some_and(|row| row.bad.contains(&location));
+                        self.commands.push(match replaces_damaged && ctx.level >= margin::SINCE {
+                            true => ReinstateReplica { block, generation, storage }.into(),
+                            false => AddReplica { block, generation, location }.into(),
+                        });
                     }
                     (Some(error), _) => {
                         events.failed_copies.push(block);
@@ -160,6 +173,8 @@ impl ReportBatch {
         let Some(row) = query::block(&state, block)? else { return Ok(()) };
         let is_outdated = ctx.status.restore.is_unreconciled(storage) && restore::is_restored(&state, &row)?;
         match error.map(Code::kind) {
+            // The gate of deletions has ordered the check.
+            _ if row.leaving.iter().any(|location| location.storage == storage) => {}
             Some(ErrorKind::NotFound) if is_outdated => {
                 self.commands.push(ForgetReplica { block, generation, storage }.into())
             }
@@ -192,6 +207,17 @@ impl ReportBatch {
             }
         }
     }
+}
+
+/// Records the outcome of reading a whole replica.
+fn record_evidence(ctx: &LeaderContext, replica: &ReportedReplica, error: Option<Code>) {
+    let evidence = match error.map(Code::kind) {
+        None => ReplicaEvidence::Found(ReplicaCondition::Intact),
+        Some(ErrorKind::Corrupt) => ReplicaEvidence::Found(ReplicaCondition::Damaged),
+        Some(ErrorKind::NotFound) => ReplicaEvidence::Found(ReplicaCondition::Partial),
+        Some(_) => ReplicaEvidence::Unavailable,
+    };
+    ctx.status.evidence.record(replica.storage, replica.block, evidence, Instant::now());
 }
 
 /// Orders a datanode to verify its replica after a reader has failed on it (invariant 5).

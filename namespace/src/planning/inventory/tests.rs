@@ -236,6 +236,7 @@ proptest! {
                 prop_assert!(!is_listed && alive.count() < usize::from(row.wanted));
                 prop_assert_eq!((disk_replica.generation, disk_replica.length), (row.generation, row.length));
             }
+            InventoryVerdict::AdoptDamaged => prop_assert!(false, "the replica is not damaged"),
             InventoryVerdict::Check { .. } => prop_assert!(contains_storage(&row.replicas, SCANNED_VOLUME)),
             // A replica elsewhere may change this without a change on either side of the comparison.
             InventoryVerdict::Wait => prop_assert!(!contains_storage(&row.replicas, SCANNED_VOLUME) || row.state != BlockState::Committed),
@@ -257,6 +258,9 @@ proptest! {
                 let verdict = judge(expected, SCANNED_VOLUME, &damaged, &facts);
                 if judge(expected, SCANNED_VOLUME, &Difference::Unexpected(intact), &facts) == InventoryVerdict::Drop {
                     prop_assert_eq!(verdict, InventoryVerdict::Drop);
+                } else if verdict == InventoryVerdict::AdoptDamaged {
+                    prop_assert!(row.replicas.iter().all(|replica| facts.live(replica).is_none()));
+                    prop_assert!(!row.is_listed_on(SCANNED_VOLUME) && intact.generation == row.generation);
                 } else {
                     prop_assert!(matches!(verdict, InventoryVerdict::Wait | InventoryVerdict::Leave), "{verdict:?}");
                 }

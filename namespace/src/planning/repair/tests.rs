@@ -345,7 +345,9 @@ proptest! {
         let hosts: BTreeSet<_> = facts.members.values().filter(|member| member.liveness == Alive
             && row.leaving.iter().all(|replica| replica.storage != member.candidate.location.storage))
             .map(|member| &member.candidate.host).collect();
-        prop_assert!(live == 0 || live >= usize::from(row.wanted).min(hosts.len()));
+        // Damaged replicas make room only once a good one can be verified.
+        let waits_for_suspect = !row.bad.is_empty() && availability::dependable(&row, &facts).next().is_none();
+        prop_assert!(live == 0 || waits_for_suspect || live >= usize::from(row.wanted).min(hosts.len()));
     }
 }
 

@@ -200,7 +200,9 @@ impl StripeRepairPlanner<'_> {
             // A damaged replica stays until it has a replacement, which therefore needs another volume first.
             true if self.erasures.contains(*block) => self.restore(*block, row, self.refuge(*block, row, column)?),
             true => {
-                row.bad.contains(&column.home).then_some(StripeStep::DropBad { block: *block, replica: column.home })
+                let has_copy = availability::dependable(row, self.facts).next().is_some();
+                let drop = StripeStep::DropBad { block: *block, replica: column.home };
+                (has_copy && row.bad.contains(&column.home)).then_some(drop)
             }
         };
         column.blocks.iter().filter(|(_, row)| !row.replicas.contains(&column.home)).filter_map(step).collect()

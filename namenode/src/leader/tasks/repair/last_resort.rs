@@ -45,6 +45,11 @@ impl LastResort {
         self.attempts.retain(|_, attempt| attempt.elapsed() < retry);
     }
 
+    /// Makes the attempt on a block due.
+    pub(super) fn forget(&mut self, block: BlockId) {
+        self.attempts.remove(&block);
+    }
+
     /// Makes all attempts due, because a volume has returned or left.
     pub(super) fn clear(&mut self) {
         self.attempts.clear();

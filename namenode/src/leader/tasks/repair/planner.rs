@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
-use namespace::command::{Command, RemoveReplica};
+use namespace::command::{Command, RemoveReplica, RetainReplica};
 use namespace::margin::Margin;
 use namespace::repair::{self, Liveness, RepairStep, Urgency};
 use namespace::row::{BlockRow, BlockState};
@@ -102,11 +102,14 @@ impl RepairPlanner {
             // The next poll must not shorten the delay.
             self.with_former.remove(block);
         }
+        // A further source may let a salvage succeed that has failed before.
+        events.retained.iter().for_each(|block| self.last_resort.forget(*block));
         let failed = events.failed_copies.drain(..).take(MAX_RETRIES - self.retries.len());
         self.retries.extend(failed.map(|block| (now + RETRY_DELAY, block)));
         let mut blocks: BTreeSet<BlockId> = &events.under_replicated | &events.changed;
         let due = self.retries.partition_point(|(due, _)| *due <= now);
         blocks.extend(self.retries.drain(..due).map(|(_, block)| block));
+        blocks.extend(events.retained.drain(..));
         blocks.extend(self.verifications.advance());
         blocks.extend(self.moves.advance(round.ctx));
         let stripes = self.stripes.advance(round.ctx, std::mem::take(&mut events.stripes));
@@ -181,7 +184,9 @@ impl RepairPlanner {
         let has_last_resort = !row.bad.is_empty() || (row.former.is_some() && row.state == BlockState::Committed);
         if has_last_resort && repair::health(row, facts).missing() && self.last_resort.begin(block) {
             verify_damaged(ctx, block, row, facts);
-            planned = repair::salvage(block, row, facts, SEED).map(|step| (Urgency::from_margin(Margin::LOST), step));
+            let in_place = || repair::salvage_in_place(row, facts).filter(|_| ctx.level >= RetainReplica::SINCE);
+            let salvage = repair::salvage(block, row, facts, SEED).or_else(in_place);
+            planned = salvage.map(|step| (Urgency::from_margin(Margin::LOST), step));
         }
         let Some((urgency, work)) = planned else {
             if let Some(step) = media::plan(block, row, facts, SEED) {

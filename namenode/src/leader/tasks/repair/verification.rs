@@ -1,12 +1,13 @@
 //! Verifies the remaining replicas before a surplus one is removed. Undetected damage would otherwise cost the last good replica.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use namespace::row::{BlockLocation, BlockRow};
 use types::{BlockId, StorageId};
 
+use crate::leader::evidence::LIFETIME;
 use crate::leader::orders::{DatanodeOrders, VerificationResult};
 
 /// The limit on concurrently verified blocks in a small cluster. Verifications share the datanodes' queues with
@@ -15,8 +16,6 @@ const MIN_RUNNING: usize = 128;
 const VOLUMES_PER_BLOCK: usize = 4;
 /// The maximum number of queued blocks. The next scan finds the rest.
 const MAX_WAITING: usize = 100_000;
-/// How long a verification may take and its result stays valid.
-const LIFETIME: Duration = Duration::from_secs(120);
 
 pub(super) struct Verifications {
     blocks: BTreeMap<BlockId, BlockVerification>,
