@@ -1,8 +1,6 @@
-use std::collections::BTreeMap;
-
 use minicbor::{Decode, Encode};
 use types::storage_class::ClassId;
-use types::{BlockId, ByteSize, ClusterLevel, InodeId};
+use types::{ByteSize, ClusterLevel, InodeId};
 
 use crate::commands::operation::{Operation, level_3_if};
 use crate::model::limits::{MAX_FILE, MAX_OBJECT_EXTENTS, MAX_PARTS};
@@ -54,8 +52,11 @@ impl Operation for CompleteUpload {
         let requested_class = completion.class.or(upload_row.class);
         let layout = FileLayout { class: requested_class.or(completion.layout.class), ..completion.layout };
         let (length, extents) = assemble_parts(txn, name.id, &completion.parts, layout.requirements())?;
-        if let Some(class) = layout.class {
-            assign_class(txn, name.id, class, requested_class.is_some())?;
+        let mut class_change = None;
+        match (requested_class, layout.class) {
+            (Some(class), _) => class_change = Some((classes::replaceable(txn, current_object.as_ref())?, class)),
+            (None, Some(class)) => inherit_class(txn, name.id, class)?,
+            (None, None) => {}
         }
         upload::end(txn, upload_key, name.id)?;
         let spec = NewFileSpec {
@@ -73,6 +74,9 @@ impl Operation for CompleteUpload {
         bucket::describe(txn, &mut row, Some(etag), properties, attributes, || key.show())?;
         upload::put_part_list(txn, &mut row, part_list, &key)?;
         let version = changes::put(txn, &bucket, &key, &mut row, completion.lock)?;
+        if let Some((replaced, class)) = class_change {
+            classes::change_object(txn, row.inode, replaced, class)?;
+        }
         Ok(Reply::Object { attributes: row.attributes(None), etag: etag.clone(), version })
     }
 }
@@ -126,17 +130,12 @@ fn assemble_parts(
     Ok((length, extents))
 }
 
-/// Assigns the class of an object to its blocks. Blocks that are shared with other files change only if the request
-/// specified the class explicitly.
-fn assign_class(txn: &mut Transaction<'_>, object: InodeId, class: ClassId, is_explicit: bool) -> Outcome<()> {
-    let mut bytes_by_block: BTreeMap<BlockId, u64> = BTreeMap::new();
-    for extent in classes::extents_from(&txn.rows, object, 0, MAX_OBJECT_EXTENTS)?.0 {
-        *bytes_by_block.entry(extent.block).or_default() += extent.length.get();
-    }
-    for (block, bytes) in bytes_by_block {
+/// Gives the class of its directory to the blocks that an object does not share.
+fn inherit_class(txn: &mut Transaction<'_>, object: InodeId, class: ClassId) -> Outcome<()> {
+    for (block, bytes) in classes::bytes_by_block(&classes::extents_from(&txn.rows, object, 0, MAX_OBJECT_EXTENTS)?.0) {
         let row: BlockRow = txn.rows.require(&key::block(block))?;
         let is_shared = row.preserved.is_some() || row.live.get() > bytes;
-        if row.class != Some(class) && (is_explicit || !is_shared) {
+        if row.class != Some(class) && !is_shared {
             txn.put_block(block, &BlockRow { class: Some(class), ..row });
         }
     }

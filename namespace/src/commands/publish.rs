@@ -1,5 +1,4 @@
 use minicbor::{Decode, Encode};
-use types::storage_class::ClassId;
 use types::{ByteSize, ClusterLevel, InodeId};
 
 use crate::commands::operation::{Operation, level_3_if};
@@ -47,6 +46,7 @@ impl Operation for Publish {
         let key = ObjectKey::parse(name, key)?;
         let current_object = bucket::lookup(&txn.rows, txn.caller, &bucket, &key)?;
         bucket::check(condition.as_ref(), current_object.as_ref().map(|(_, row)| row), &key)?;
+        let mut class_change = None;
         let mut row = match content {
             PublishedContent::Inline { ownership, layout, content } => {
                 let length = ByteSize::new(content.len() as u64);
@@ -66,7 +66,11 @@ impl Operation for Publish {
                 take_unnamed_file(txn, leased_file)?
             }
             PublishedContent::Copied { ownership, layout, source, class } => {
-                copy_object(txn, source, *ownership, (*layout, *class), &key)?
+                if let Some(class) = class {
+                    class_change =
+                        Some((classes::replaceable(txn, current_object.as_ref().map(|(_, row)| row))?, *class));
+                }
+                copy_object(txn, source, *ownership, FileLayout { class: class.or(layout.class), ..*layout }, &key)?
             }
             PublishedContent::Directory { .. } if lock.is_some() => {
                 return Err(Error::IsDirectory { place: key.show() }.into());
@@ -83,6 +87,9 @@ impl Operation for Publish {
         }
         bucket::describe(txn, &mut row, etag.as_deref(), properties, attributes, || key.show())?;
         let version = changes::put(txn, &bucket, &key, &mut row, *lock)?;
+        if let Some((replaced, class)) = class_change {
+            classes::change_object(txn, row.inode, replaced, class)?;
+        }
         file_keys::check_new_file(txn, &row, || key.show())?;
         object_reply(&row, version)
     }
@@ -93,16 +100,14 @@ fn object_reply(row: &InodeRow, version: Option<ObjectVersion>) -> Outcome<Reply
     Ok(Reply::Object { attributes: row.attributes(None), etag, version })
 }
 
-/// Creates an unlinked file that shares the content of an object. The shared blocks keep their class unless one is
-/// requested.
+/// Creates an unlinked file that shares the content of an object. The shared blocks keep their class.
 fn copy_object(
     txn: &mut Transaction<'_>,
     source: &SourceObjectRef,
     ownership: OwnerAndMode,
-    (layout, requested_class): (FileLayout, Option<ClassId>),
+    layout: FileLayout,
     key: &ObjectKey,
 ) -> Outcome<InodeRow> {
-    let layout = FileLayout { class: requested_class.or(layout.class), ..layout };
     let source_object = source::of_object(txn, source, (0, u64::MAX))?;
     let file = source_object.row.require_file()?;
     file_keys::check_same(&txn.rows, txn.cipher.key(), file.key, || key.show())?;
@@ -113,9 +118,6 @@ fn copy_object(
     let mtime = txn.now;
     let length = file.length;
     let mut row = tree::new_file(txn, NewFileSpec { ownership, layout, mtime, writing: false, length, data })?;
-    if requested_class.is_some() {
-        classes::change_blocks(txn, source_object.extents.iter().map(|(_, extent)| extent.block), requested_class)?;
-    }
     let inode = row.inode;
     if let FileData::Blocks { extents, .. } = &mut row.require_file_mut()?.data {
         *extents = upload::share(txn, source_object.extents, 0, inode, layout.requirements())?;

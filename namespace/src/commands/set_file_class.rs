@@ -7,7 +7,7 @@ use crate::model::{AuditedOperation, Error, InodeBody, Outcome, PathRef, Reply, 
 use crate::rules::transaction::Transaction;
 use crate::rules::{classes, resolve};
 
-/// Changes the storage class of a file and of its blocks, including shared ones. Requires the owner or the superuser. One command
+/// Changes the storage class of a file and of its blocks, including shared ones that lose no margin. Requires the owner or the superuser. One command
 /// visits a bounded number of extents, and its reply has the offset for the next one.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct SetFileClass {

@@ -80,6 +80,11 @@ impl ClassTable {
         self.goal_at(row.class, age(row.committed_at, now))
     }
 
+    /// Returns the ages at which the stages of a class, or else of the default one, begin.
+    pub(crate) fn stage_ages(&self, class: Option<ClassId>) -> impl Iterator<Item = Duration> {
+        self.get(class.unwrap_or(self.default)).into_iter().flat_map(|class| &class.stages).map(|stage| stage.age)
+    }
+
     /// Returns the storage that a class, or else the default one, requests for blocks of an age.
     pub fn goal_at(&self, class: Option<ClassId>, age: Duration) -> StorageGoal {
         let class = class.unwrap_or(self.default);

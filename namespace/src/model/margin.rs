@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use minicbor::{Decode, Encode};
 use types::storage_class::CodeChoice;
-use types::{ClusterLevel, NodeId, StorageId};
+use types::{ClusterLevel, NodeId, StorageId, StripeId};
 
 use crate::model::block::{BlockLocation, BlockRow};
 use crate::model::class::StorageGoal;
@@ -97,6 +97,13 @@ impl Margin {
             _ => rule.racks(row.wanted.into()).max(copies.min(2)),
         };
         Self::of_copies(copies, racks)
+    }
+
+    /// Returns the margin that a block will request once it is stored as `goal` says.
+    pub fn eventual_requirements(row: &BlockRow, goal: &StorageGoal, rule: SpreadRule) -> Self {
+        // Only the presence of a stripe matters, and not its id.
+        let stripe = goal.stage.code.map(|_| StripeId::default());
+        Self::requirements(&BlockRow { stripe, ..row.clone() }, goal, rule)
     }
 
     /// Returns the lower number of hosts, and the lower number of racks.

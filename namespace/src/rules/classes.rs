@@ -5,17 +5,26 @@
 //!    otherwise one snapshot would pin the class.
 //! 3. A block has a commit time if it was committed at a level with classes. A joined block has the commit time of its
 //!    youngest source.
+//! 4. From level 5, a block that another file or a snapshot uses keeps its class if the new one would ever request a lower
+//!    margin. Making a copy needs only the right to read.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use types::storage_class::ClassId;
-use types::{BlockId, InodeId, Timestamp};
+use types::{BlockId, ClusterLevel, InodeId, Timestamp};
 
 use crate::model::class::{self, ClassTable};
+use crate::model::limits::MAX_OBJECT_EXTENTS;
+use crate::model::margin::Margin;
 use crate::model::{BlockRow, BlockState, Error, ExtentRow, InodeRow, Outcome, Rows, View, ViewError, codec, key};
 use crate::rules::extents;
 use crate::rules::home::InodeLocation;
+use crate::rules::snapshots::holders;
 use crate::rules::transaction::Transaction;
+
+/// The cluster level from which invariant 4 holds.
+const PROTECTS_SHARED: ClusterLevel = ClusterLevel::new(5);
 
 /// Refuses a class that is not defined.
 pub(crate) fn check(view: &dyn View, class: Option<ClassId>) -> Outcome<()> {
@@ -55,23 +64,119 @@ pub(crate) fn change_file(
         home.put(txn, row);
     }
     let (extents, next) = extents_from(&txn.rows, row.inode, offset, limit)?;
-    change_blocks(txn, extents.iter().map(|extent| extent.block), class)?;
+    ClassChange::new(&txn.rows, vec![row.inode], class, txn.now)?.apply(txn, &extents)?;
     Ok(next)
 }
 
-/// Changes the class of blocks.
-pub(crate) fn change_blocks(
+/// Returns the object that a command is about to replace, unless a snapshot may hold it. This must precede the replacement.
+pub(crate) fn replaceable(txn: &Transaction<'_>, current: Option<&InodeRow>) -> Result<Option<InodeId>, ViewError> {
+    let Some(InodeRow { inode, .. }) = current else { return Ok(None) };
+    Ok((!holders::is_held(txn, *inode)?).then_some(*inode))
+}
+
+/// Gives all blocks of a new object the class that its request names. `replaced` is the result of [`replaceable`].
+pub(crate) fn change_object(
     txn: &mut Transaction<'_>,
-    blocks: impl IntoIterator<Item = BlockId>,
-    class: Option<ClassId>,
+    object: InodeId,
+    replaced: Option<InodeId>,
+    class: ClassId,
 ) -> Result<(), ViewError> {
-    for block in blocks {
-        let row: BlockRow = txn.rows.require(&key::block(block))?;
-        if row.class != class {
-            txn.put_block(block, &BlockRow { class, ..row });
-        }
+    let mut files = vec![object];
+    // S3 changes the class of an object by copying it onto itself. The extents of the old one are released only later.
+    if let Some(replaced) = replaced
+        && txn.rows.get(&key::garbage(replaced))?.is_some()
+    {
+        files.push(replaced);
     }
-    Ok(())
+    let (extents, _) = extents_from(&txn.rows, object, 0, MAX_OBJECT_EXTENTS)?;
+    ClassChange::new(&txn.rows, files, Some(class), txn.now)?.apply(txn, &extents)
+}
+
+/// A change of the class of a file's blocks.
+pub(crate) struct ClassChange {
+    class: Option<ClassId>,
+    /// The files whose references do not make a block shared.
+    files: Vec<InodeId>,
+    /// The bytes of each block that they refer to. They are read only if a page of extents leaves a doubt.
+    own_bytes: Option<BTreeMap<BlockId, u64>>,
+    classes: ClassTable,
+    protects_shared: bool,
+    now: Timestamp,
+}
+
+impl ClassChange {
+    pub(crate) fn new(
+        view: &dyn View,
+        files: Vec<InodeId>,
+        class: Option<ClassId>,
+        now: Timestamp,
+    ) -> Result<Self, ViewError> {
+        let protects_shared = view.system()?.is_some_and(|system| system.level >= PROTECTS_SHARED);
+        Ok(Self { class, files, own_bytes: None, classes: ClassTable::load(view)?, protects_shared, now })
+    }
+
+    /// Changes the blocks of some extents of the file.
+    pub(crate) fn apply(mut self, txn: &mut Transaction<'_>, extents: &[ExtentRow]) -> Result<(), ViewError> {
+        for (block, row) in self.pending(&txn.rows, extents)? {
+            txn.put_block(block, &BlockRow { class: self.class, ..row });
+        }
+        Ok(())
+    }
+
+    /// Returns the blocks of some extents of the file that have another class and may change it (invariant 4).
+    pub(crate) fn pending(
+        &mut self,
+        view: &dyn View,
+        extents: &[ExtentRow],
+    ) -> Result<Vec<(BlockId, BlockRow)>, ViewError> {
+        let mut pending = Vec::new();
+        for (block, bytes) in bytes_by_block(extents) {
+            let row: BlockRow = view.require(&key::block(block))?;
+            if row.class == self.class {
+                continue;
+            }
+            let is_pinned = self.protects_shared
+                && self.lowers_margin(&row)
+                && (row.preserved.is_some()
+                    || (row.live.get() > bytes && row.live.get() > self.own_bytes(view, block)?));
+            pending.extend((!is_pinned).then_some((block, row)));
+        }
+        Ok(pending)
+    }
+
+    /// Returns whether the new class requests a lower margin than that of the block, now or later.
+    fn lowers_margin(&self, row: &BlockRow) -> bool {
+        let current_age = class::age(row.committed_at, self.now);
+        let stages = self.classes.stage_ages(row.class).chain(self.classes.stage_ages(self.class));
+        stages.chain([Duration::ZERO]).any(|age| {
+            let [old, new] = [row.class, self.class].map(|class| {
+                let goal = self.classes.goal_at(class, age.max(current_age));
+                Margin::eventual_requirements(row, &goal, row.spread.unwrap_or_default())
+            });
+            new.most(old) != new
+        })
+    }
+
+    /// Extents beyond the limit are not counted, so that their blocks look shared and keep their protection.
+    fn own_bytes(&mut self, view: &dyn View, block: BlockId) -> Result<u64, ViewError> {
+        if self.own_bytes.is_none() {
+            let mut extents = Vec::new();
+            for file in &self.files {
+                extents.extend(extents_from(view, *file, 0, MAX_OBJECT_EXTENTS)?.0);
+            }
+            self.own_bytes = Some(bytes_by_block(&extents));
+        }
+        Ok(self.own_bytes.as_ref().and_then(|bytes| bytes.get(&block)).copied().unwrap_or(0))
+    }
+}
+
+/// Returns the blocks of some extents, each with the number of bytes that they refer to.
+pub(crate) fn bytes_by_block(extents: &[ExtentRow]) -> BTreeMap<BlockId, u64> {
+    let mut bytes = BTreeMap::new();
+    for extent in extents {
+        *bytes.entry(extent.block).or_default() += extent.length.get();
+    }
+    bytes
 }
 
 /// Returns at most `limit` whole extents that end behind `offset`, and the offset of the next one. An open block counts, too.

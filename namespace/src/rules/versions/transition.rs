@@ -8,8 +8,8 @@ use types::{InodeId, Timestamp};
 
 use crate::model::class::ClassTable;
 use crate::model::limits::MAX_RECLASSIFIED;
-use crate::model::{InodeBody, Rows, View, ViewError};
-use crate::rules::classes;
+use crate::model::{InodeBody, View, ViewError};
+use crate::rules::classes::{self, ClassChange};
 use crate::rules::home::InodeLocation;
 use crate::rules::transaction::Transaction;
 use crate::rules::versions::{KeyVersions, StoredVersion};
@@ -19,6 +19,7 @@ use crate::rules::versions::{KeyVersions, StoredVersion};
 pub(super) struct DueTransition {
     inode: InodeId,
     class: ClassId,
+    now: Timestamp,
 }
 
 /// The extents that one step of a transition visits.
@@ -54,29 +55,32 @@ impl DueTransition {
         };
         let Some(name) = lifecycle::due_class(rules, object, age, now) else { return Ok(None) };
         let class = ClassTable::load(view)?.find(name).ok().filter(|class| file.class != Some(*class));
-        Ok(class.map(|class| Self { inode: row.inode, class }))
+        Ok(class.map(|class| Self { inode: row.inode, class, now }))
     }
 
-    /// Returns the first page from `offset` on that has a block of another class, or else the last page.
+    /// Returns the first page from `offset` on that has a block to change, or else the last page.
     pub(super) fn next_page(self, view: &dyn View, mut offset: u64) -> Result<ExtentPage, ViewError> {
+        let mut change = self.change(view)?;
         loop {
             let (extents, next) = classes::extents_from(view, self.inode, offset, MAX_RECLASSIFIED)?;
             let page = ExtentPage { offset, extents: extents.len(), is_last: next.is_none() };
             let Some(next) = next else { return Ok(page) };
-            for extent in extents {
-                if view.block(extent.block)?.is_some_and(|row| row.class != Some(self.class)) {
-                    return Ok(page);
-                }
+            if !change.pending(view, &extents)?.is_empty() {
+                return Ok(page);
             }
             offset = next;
         }
+    }
+
+    fn change(self, view: &dyn View) -> Result<ClassChange, ViewError> {
+        ClassChange::new(view, vec![self.inode], Some(self.class), self.now)
     }
 
     /// Changes the page at `offset`. Returns whether it was the last one.
     pub(super) fn apply(self, txn: &mut Transaction<'_>, offset: u64) -> Result<bool, ViewError> {
         let (extents, next) = classes::extents_from(&txn.rows, self.inode, offset, MAX_RECLASSIFIED)?;
         if next.is_some() {
-            classes::change_blocks(txn, extents.iter().map(|extent| extent.block), Some(self.class))?;
+            self.change(&txn.rows)?.apply(txn, &extents)?;
             return Ok(false);
         }
         let (home, mut row) = InodeLocation::require(&txn.rows, self.inode)?;

@@ -339,3 +339,31 @@ fn delegation_has_the_inherited_class_and_delays_changes() {
         assert!(matches!(cluster.apply(&request).reply, Err(Error::Delegated { .. })));
     }
 }
+
+#[test]
+fn block_on_several_pages_of_one_file_is_not_shared() {
+    let (mut cluster, session) = with_classes();
+    put_file(&mut cluster, session, "/f", WARM, 1);
+    let done = new_block(&mut cluster, session, 4);
+    let piece = |index: u64| Edit::Block {
+        offset: 2 * (index + 1),
+        length: ByteSize::new(1),
+        block: done.block,
+        block_offset: BlockOffset::new(index),
+    };
+    let (place, edits) = (at("/f"), (0..4).map(piece).collect());
+    let write = WriteExtents {
+        place,
+        blocks: vec![done],
+        edits,
+        append: false,
+        min_replicas: 1,
+        terms: TERMS,
+        inline: None,
+        verified: None,
+    };
+    cluster.run_in(session, write).expect("written");
+    assert_eq!(block_classes(&cluster, "/f"), [WARM; 5]);
+    assert!(next_offset(cluster.run(set_class("/f", None, 0))).is_some());
+    assert_eq!(block_classes(&cluster, "/f"), [None; 5]);
+}

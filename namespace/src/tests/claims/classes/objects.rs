@@ -143,3 +143,43 @@ fn locked_version_changes_its_class_and_nothing_else() {
     let class = |item: &VersionItem| if let VersionItem::Version { class, .. } = item { *class } else { None };
     assert_eq!(page.items.iter().map(class).collect::<Vec<_>>(), [WARM, INFREQUENT]);
 }
+
+/// Returns a cluster whose object `source` has the class `WARM`, which is coded 6+3 after a day.
+fn with_protected_source() -> (TestNamespace, SessionId) {
+    let (mut cluster, session) = with_source();
+    cluster.run(set_class("/b/source", WARM, 0)).expect("changed");
+    (cluster, session)
+}
+
+/// Checks invariant 4 of module `classes`.
+#[test]
+fn copy_cannot_lower_the_margin_of_its_source() {
+    type Attempt = fn(&mut TestNamespace, SessionId) -> Command;
+    let attempts: [Attempt; 3] = [
+        |cluster, _| copy(cluster, "k", None, INFREQUENT).into(),
+        |cluster, session| CompleteUpload { completion: upload(cluster, session, INFREQUENT) }.into(),
+        |cluster, _| {
+            cluster.run(copy(cluster, "k", None, None)).expect("copied");
+            set_class("/b/k", INFREQUENT, 0).into()
+        },
+    ];
+    for attempt in attempts {
+        let (mut cluster, session) = with_protected_source();
+        let command = attempt(&mut cluster, session);
+        cluster.run(command).expect("the command succeeds");
+        assert_eq!((cluster.stat("/b/k").class, block_classes(&cluster, "/b/source")), (INFREQUENT, vec![WARM]));
+    }
+}
+
+#[test]
+fn copy_onto_itself_lowers_the_margin_unless_the_old_object_stays() {
+    let versioning = || SetVersioning { bucket: bucket(), versioning: Versioning::Enabled };
+    for (keeps_versions, expected) in [(false, INFREQUENT), (true, WARM)] {
+        let (mut cluster, _) = with_protected_source();
+        if keeps_versions {
+            cluster.run(versioning()).expect("enabled");
+        }
+        cluster.run(copy(&cluster, "source", None, INFREQUENT)).expect("copied");
+        assert_eq!(block_classes(&cluster, "/b/source"), [expected]);
+    }
+}
