@@ -46,6 +46,7 @@ pub fn writes(view: &dyn View, cluster: ClusterId, now: Timestamp) -> Result<Vec
         Some(found) => return Err(RestoreError::OtherCluster { found, expected: cluster }),
         None => return Err(RestoreError::Empty),
     }
+    let last_generation = system.first_generation.unwrap_or(GenStamp::FIRST).max(system.generation_at(system.time));
     system.level = ClusterLevel::HIGHEST;
     let skipped_inodes = skip(system.next_inode.get(), now) - system.next_inode.get();
     if inode_numbers::available(&system, skipped_inodes) < skipped_inodes {
@@ -54,8 +55,7 @@ pub fn writes(view: &dyn View, cluster: ClusterId, now: Timestamp) -> Result<Vec
     system.next_inode = InodeId::new(system.next_inode.get() + skipped_inodes);
     system.next_session = SessionId::new(skip(system.next_session.get(), now));
     system.next_node = NodeId::new(system.next_node.get() + SKIPPED_NODES);
-    let first_generation = system.first_generation.unwrap_or(GenStamp::FIRST);
-    system.first_generation = Some(GenStamp::new(skip(first_generation.get(), now)));
+    system.first_generation = Some(GenStamp::new(skip(last_generation.get(), now)));
 
     let first = system.time;
     let last = now.max(system.time);

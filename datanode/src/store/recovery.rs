@@ -59,6 +59,7 @@ impl Volume {
             name_synced: false,
             intact: false,
             is_replacement: false,
+            supersedes: true,
             zeros: if marks.digest.is_some() { ZerosAhead::on(None) } else { ZerosAhead::OFF },
             cache: None,
         })

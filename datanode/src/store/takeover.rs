@@ -47,6 +47,9 @@ impl Volume {
                 return Err(StoreError::Stale { current: newest });
             }
             self.raise_fence(block, recovery);
+            if !recovery.continues(newest) {
+                return Err(StoreError::NoSuchReplica { reason: "its generation does not precede that of the block" });
+            }
             let (file, layout, extent, intact) = match slot {
                 Some(replica) if replica.generation == newest => {
                     replica.file = None;

@@ -73,7 +73,7 @@ impl Volume {
                 Some(resumed_replica) => resumed_replica,
             };
             let result = (replica.written, replica.acked.clone());
-            *slot = Some(IncompleteReplica { cache, ..replica });
+            *slot = Some(IncompleteReplica { cache, supersedes: !final_generations.is_empty(), ..replica });
             if begin.level == DurabilityLevel::Memory || !self.containers.accepts_records() {
                 self.create_deferred(begin.block, slot)?;
             }
@@ -102,6 +102,7 @@ impl Volume {
             name_synced: false,
             intact: true,
             is_replacement: false,
+            supersedes: true,
             zeros: ZerosAhead::OFF,
             cache: None,
         })
@@ -296,6 +297,7 @@ impl Volume {
         let replica = slot.as_ref().expect("the slot holds a replica");
         let generation = replica.generation;
         let level = replica.level;
+        let supersedes = replica.supersedes;
         let state = ReplicaFileState::Final { length: ByteSize::new(replica.written.length) };
         let header = self.header(block, generation, replica.max_length, state);
         self.remove_zeros(file, replica)?;
@@ -315,7 +317,7 @@ impl Volume {
                 .remove(block, generation)
                 .map_err(|error| self.write_failed("deleting a replica", error))?;
         }
-        self.remove_older(block, generation)
+        self.remove_older(block, generation, supersedes)
     }
 
     fn finish_as_record(
@@ -330,15 +332,11 @@ impl Volume {
         let change = self.inventory.change(block);
         change.stored(&Stored { block, generation, length }, self.store_record(&header, only_packet)?);
         drop(change);
-        self.remove_older(block, generation)
+        self.remove_older(block, generation, replica.supersedes)
     }
 
-    fn remove_older(&self, block: BlockId, generation: GenStamp) -> Result<(), StoreError> {
-        if generation > GenStamp::FIRST {
-            self.remove_final_replicas(block, |older| older < generation)
-        } else {
-            Ok(())
-        }
+    fn remove_older(&self, block: BlockId, generation: GenStamp, supersedes: bool) -> Result<(), StoreError> {
+        if supersedes { self.remove_final_replicas(block, |older| older < generation) } else { Ok(()) }
     }
 
     /// Closes the writer's file. The replica remains until another pipeline resumes it or it is deleted.

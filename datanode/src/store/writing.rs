@@ -57,6 +57,8 @@ pub(crate) struct IncompleteReplica {
     pub(super) intact: bool,
     /// Whether the volume has a complete replica of the same generation, which readers get until this one is finished.
     pub(super) is_replacement: bool,
+    /// Whether the volume may have complete replicas of earlier generations, which are deleted when this one is finished.
+    pub(super) supersedes: bool,
     pub(super) zeros: ZerosAhead,
     /// The monitor that decides whether large packets use the page cache. Only the first replica of a block has one.
     pub(super) cache: Option<Arc<MemoryMonitor>>,

@@ -160,8 +160,8 @@ impl GenStamp {
 
     /// Returns whether replicas of a block with this generation and with `earlier` are prefixes of the same bytes.
     ///
-    /// Each new pipeline and each attempt at recovery adds one to the generation. After a restore from a backup, a file may
-    /// use a block number again for other bytes, but its generations then start at the time of the restore in microseconds.
+    /// Each new pipeline and each attempt at recovery adds one to the generation. After a restore from a backup or a
+    /// rollback, an id may be used again for other bytes, but its generations then start at a later time in microseconds.
     pub const fn continues(self, earlier: Self) -> bool {
         // Weeks of attempts at recovery, and a tenth of a second between two restores.
         const MAX_DISTANCE: u64 = 100_000;

@@ -149,9 +149,9 @@ async fn replicated_file(
     }
     let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
-    let block = write(&mut client, "/file").await;
-    let block = proto::block_id(block.block, "block").expect("a block");
-    disks.iter_mut().for_each(|disk| disk.store(block, 1, 1000));
+    let v1::NewBlock { block, generation, .. } = write(&mut client, "/file").await;
+    let block = proto::block_id(block, "block").expect("a block");
+    disks.iter_mut().for_each(|disk| disk.store(block, generation, 1000));
     (cluster, disks, client, block)
 }
 
@@ -205,7 +205,8 @@ async fn orphans_are_deleted_and_listed_replicas_stay() {
     disks[0].store(unallocated_block, 1, 5);
     disks.push(FakeInventoryNode::start(&cluster, 4).await);
     // This replica is surplus, and the block does not list it.
-    disks[3].store(block, 1, 1000);
+    let generation = disks[0].stored[&block].generation.get();
+    disks[3].store(block, generation, 1000);
     run_until("the orphans are gone", &cluster, &mut disks, |disks, status| {
         let remaining_blocks: Vec<&BlockId> = disks[0].stored.keys().collect();
         remaining_blocks == [&block, &unallocated_block] && disks[3].stored.is_empty() && is_healthy(status)
@@ -219,12 +220,13 @@ async fn orphans_are_deleted_and_listed_replicas_stay() {
 async fn orphan_of_under_replicated_block_is_adopted() {
     let (cluster, mut disks, _client, block) = replicated_file(settings()).await;
     let mut fourth = FakeInventoryNode::start(&cluster, 4).await;
-    fourth.store(block, 1, 1000);
+    let generation = disks[0].stored[&block].generation.get();
+    fourth.store(block, generation, 1000);
     disks.push(fourth);
     disks[2].deltas = vec![v1::ReplicaDelta {
         kind: v1::replica_delta::Kind::Bad as i32,
         block: Some(block.into()),
-        generation: 1,
+        generation,
         ..Default::default()
     }];
     disks[2].stored.clear();
@@ -258,10 +260,11 @@ async fn new_leader_deletes_no_orphan() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn suspect_replica_is_damaged_only_if_datanode_confirms() {
     let (cluster, mut disks, mut client, block) = replicated_file(settings()).await;
+    let generation = disks[0].stored[&block].generation.get();
     let report = |disk: &FakeInventoryNode| {
         let storage = disk.storage();
         let block = Some(block.into());
-        Kind::ReportBadReplica(v1::ReportBadReplica { block, generation: 1, storage })
+        Kind::ReportBadReplica(v1::ReportBadReplica { block, generation, storage })
     };
     // The data was corrupted in transit: all three replicas are intact.
     for disk in &disks {

@@ -32,7 +32,7 @@ pub(crate) struct SystemRow {
     pub(crate) policies: Option<u64>,
     #[n(9)]
     pub(crate) level: ClusterLevel,
-    /// The initial generation of new blocks, if a restore has raised it above [`GenStamp::FIRST`]. Needs level 2.
+    /// The lowest generation of new blocks, if a restore has raised it above [`GenStamp::FIRST`]. Needs level 2.
     #[n(10)]
     pub(crate) first_generation: Option<GenStamp>,
     /// The number of delegated directories; absent rather than zero. Needs level 2.
@@ -71,5 +71,19 @@ impl IndexCoverage {
 
     pub(crate) fn contains(self, block: BlockId) -> bool {
         self.until.is_none_or(|until| block <= until)
+    }
+}
+
+impl SystemRow {
+    /// The cluster level from which the generation of a new block follows the time.
+    const TIMED_GENERATIONS: ClusterLevel = ClusterLevel::new(5);
+    /// Times before this number of microseconds, in January 1970, come from a clock that was never set.
+    const FIRST_REAL_TIME: u64 = 1_000_000_000_000;
+
+    /// Returns the generation that follows from the time of a block's allocation: that time in microseconds.
+    pub(crate) fn generation_at(&self, time: Timestamp) -> GenStamp {
+        let microseconds = time.nanos() / 1000;
+        let is_timed = self.level >= Self::TIMED_GENERATIONS && microseconds > Self::FIRST_REAL_TIME;
+        if is_timed { GenStamp::new(microseconds) } else { GenStamp::FIRST }
     }
 }

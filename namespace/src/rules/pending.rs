@@ -43,7 +43,7 @@ pub(crate) fn allocate(
     for (number, targets) in (0..).zip(pipelines) {
         writer::check_targets(inode, targets)?;
         let block = BlockId::new(inode, number);
-        let row = BlockRow::new(txn.first_generation(), BlockState::Pending, replication, targets.clone());
+        let row = BlockRow::new(txn.new_generation(), BlockState::Pending, replication, targets.clone());
         let row = BlockRow { cipher: txn.cipher.next_block(), ..row };
         txn.put_block(block, &row);
         txn.mark(key::pending(session, block));

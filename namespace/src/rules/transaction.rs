@@ -229,9 +229,15 @@ impl<'a> Transaction<'a> {
         (self.level() >= Precondition::SINCE).then_some(self.now)
     }
 
-    /// Returns the initial generation of a new block.
+    /// Returns the lowest generation of the blocks that were allocated since the last restore.
     pub(crate) fn first_generation(&self) -> GenStamp {
         self.system.first_generation.unwrap_or(GenStamp::FIRST)
+    }
+
+    /// Returns the initial generation of a new block. A state that was rolled back uses ids again, and the time then tells
+    /// its blocks from those of the lost history.
+    pub(crate) fn new_generation(&self) -> GenStamp {
+        self.first_generation().max(self.system.generation_at(self.now))
     }
 
     pub(crate) fn next_inode(&mut self) -> InodeId {

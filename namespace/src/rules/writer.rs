@@ -402,7 +402,7 @@ pub(crate) fn add_block(
     targets: &[BlockLocation],
 ) -> Outcome<BlockRow> {
     txn.cipher.check(file.key)?;
-    let row = BlockRow::new(txn.first_generation(), BlockState::Writing, file.replication, targets.to_vec());
+    let row = BlockRow::new(txn.new_generation(), BlockState::Writing, file.replication, targets.to_vec());
     let row = BlockRow { spread: file.spread, class: file.class, cipher: txn.cipher.next_block(), ..row };
     txn.put_block(block, &row);
     txn.system.blocks += 1;

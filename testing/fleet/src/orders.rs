@@ -41,6 +41,7 @@ pub(crate) fn execute(table: &mut ReplicaTable, mut order: Kind) -> Result<v1::T
             let mut checksums = Vec::new();
             for target in std::mem::take(&mut encode.targets) {
                 let parity = &layout.parity[target.index as usize];
+                table.generations.insert(block_id(parity.block)?, types::GenStamp::new(parity.generation));
                 table.store(
                     volume_of(&target.location.context("no target")?.storage),
                     block_id(parity.block)?,

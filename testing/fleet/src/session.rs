@@ -89,6 +89,7 @@ impl SimulatedSession {
         for v1::NewBlock { block, generation, targets, .. } in allocated.blocks {
             let id = block_id(block)?;
             let mut table = table.lock();
+            table.generations.insert(id, types::GenStamp::new(generation));
             targets.iter().for_each(|target| table.store(volume_of(&target.storage), id, BLOCK_LENGTH));
             table.set_target_replicas(id, REPLICAS);
             let replicas = targets.into_iter().map(|target| target.storage).collect();

@@ -23,6 +23,8 @@ pub(crate) struct ReplicaTable {
     pub(crate) blocks: HashMap<BlockId, SimulatedBlock>,
     /// The lengths that differ from [`BLOCK_LENGTH`].
     pub(crate) lengths: BTreeMap<BlockId, u64>,
+    /// The generations of the blocks that the leader has allocated. Those of the generated state have the first one.
+    pub(crate) generations: BTreeMap<BlockId, GenStamp>,
     /// The members and the parity of each stripe that has passed its check.
     pub(crate) stripes: BTreeMap<InodeId, Vec<BlockId>>,
     /// Whether copies are prevented from finishing.
@@ -121,7 +123,7 @@ impl ReplicaTable {
     pub(crate) fn stored(&self, block: BlockId) -> Stored {
         Stored {
             block,
-            generation: GenStamp::FIRST,
+            generation: self.generations.get(&block).copied().unwrap_or(GenStamp::FIRST),
             length: ByteSize::new(self.lengths.get(&block).copied().unwrap_or(BLOCK_LENGTH)),
         }
     }
@@ -158,7 +160,7 @@ impl ReplicaTable {
     }
 
     fn record(&mut self, volume: usize, kind: Kind, block: BlockId, length: u64) {
-        let generation = GenStamp::FIRST.get();
+        let generation = self.stored(block).generation.get();
         self.volumes[volume].deltas.push_back(v1::ReplicaDelta {
             kind: kind.into(),
             block: Some(block.into()),

@@ -42,3 +42,11 @@ fn prefix_ends_before_its_first_damaged_chunk() {
     flip_byte(&fixture.writing_path(1), ReplicaLayout::new(MAX).data(CHUNK as u64 + 5));
     assert_eq!(fixture.volume.resume_prefix(block(), CURRENT, MAX).expect("resumes"), CHUNK as u64);
 }
+
+#[test]
+fn recovery_ignores_the_replica_of_another_history() {
+    let fixture = VolumeFixture::with_acked_bytes(&content(CHUNK));
+    assert!(fixture.volume.offer(block(), GenStamp::new(2)).is_ok());
+    let offer = fixture.volume.offer(block(), GenStamp::new(1_000_000));
+    assert!(matches!(offer, Err(StoreError::NoSuchReplica { .. })), "{offer:?}");
+}

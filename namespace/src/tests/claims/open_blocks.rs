@@ -96,3 +96,17 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn two_runs_from_one_state_give_a_block_unrelated_generations() {
+    const SECOND: u64 = 1_000_000_000;
+    for (level, are_related) in [(4, true), (5, false)] {
+        let mut snapshot = TestNamespace::with_level(level);
+        let session = snapshot.open_session();
+        let [lost, repeated] = [1, 2].map(|seconds| {
+            let mut cluster = TestNamespace { clock: (1_800_000_000 + seconds) * SECOND, ..snapshot.clone() };
+            cluster.create(session, None).1
+        });
+        assert_eq!((lost.block, repeated.generation.continues(lost.generation)), (repeated.block, are_related));
+    }
+}
