@@ -63,6 +63,7 @@ use crate::member::failure::FailureReporter;
 use crate::metrics::NamenodeMetrics;
 use crate::queue::Sender;
 use crate::state::raft::{EntryRequests, NewPeerQueues, ProposalResults, RaftRefusal, SnapshotFetch};
+use crate::state::scrub;
 
 pub(crate) use access::{AccessControl, trusted_users};
 pub(crate) use local::LocalEndpoint;
@@ -176,6 +177,8 @@ pub(crate) async fn serve(
         SignOnServer::new(sign_on::SignOnService(service.clone())).max_decoding_message_size(sign_on::MAX_REQUEST);
     service.lifetime.tasks.spawn(sign_on::run(service.clone()));
     service.lifetime.tasks.spawn(named_keys::run(service.clone()));
+    let scrub = scrub::run(service.state.store.clone(), service.lifetime.tasks.clone());
+    service.lifetime.tasks.spawn(stop.clone().run_until_cancelled_owned(scrub));
     let admin = AdminServer::new(admin::AdminService(service)).max_encoding_message_size(limit);
     Server::builder()
         .initial_stream_window_size(STREAM_WINDOW)

@@ -2,4 +2,5 @@
 
 pub(crate) mod backup;
 pub(crate) mod raft;
+pub(crate) mod scrub;
 pub(crate) mod store;

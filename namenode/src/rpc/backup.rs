@@ -16,10 +16,11 @@ use super::{ServiceContext, jobs};
 use crate::clock::wall_clock;
 use crate::state::backup;
 use crate::state::raft::SnapshotExport;
+use crate::state::store::StoreError;
 
 /// The interval at which the checkpoint is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// How long to wait for the checkpoint. Creating it reads all its files once.
+/// How long to wait for the checkpoint. Creating it reads all its rows.
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(600);
 const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -38,7 +39,8 @@ pub(super) fn start(service: &Arc<ServiceContext>, any_member: bool) -> Result<C
         record_backup(&service, None).await;
         let mut master_keys = service.datanodes.keyring.table().master_keys();
         let result = match tokio::time::timeout(CHECKPOINT_TIMEOUT, wait_for_checkpoint(&service)).await {
-            Ok(export) => {
+            Ok(Err(reason)) => Err(format!("the state of this namenode is damaged; see ashlar admin doctor: {reason}")),
+            Ok(Ok(export)) => {
                 // A rewrap may have run while the checkpoint was created.
                 master_keys.extend(service.datanodes.keyring.table().master_keys());
                 let master_keys = master_keys.into_iter().collect();
@@ -71,11 +73,15 @@ async fn record_backup(service: &ServiceContext, completed: Option<Timestamp>) {
     }
 }
 
-async fn wait_for_checkpoint(service: &ServiceContext) -> Arc<SnapshotExport> {
+/// Returns a verified checkpoint, or the damage that prevents one.
+async fn wait_for_checkpoint(service: &ServiceContext) -> Result<Arc<SnapshotExport>, String> {
     let min_index = service.state.progress.applied.get();
     loop {
+        if let Some(reason) = service.state.store.damage() {
+            return Err(reason);
+        }
         if let Some(export) = service.state.exports.export_or_order(min_index) {
-            return export;
+            return Ok(export);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -95,6 +101,11 @@ fn send_all(
         return Err(disconnect_error());
     }
     for file in &export.manifest.files {
+        let mut checksum = crc32fast::Hasher::new();
+        let mut emit = |data: Vec<u8>| {
+            checksum.update(&data);
+            emit(data)
+        };
         let bytes_sent =
             send(service, export, file, 0, &mut emit).map_err(|error| format!("{}: {error}", file.name))?;
         if bytes_sent != file.length {
@@ -103,6 +114,12 @@ fn send_all(
             } else {
                 disconnect_error()
             });
+        }
+        // A restore would refuse the backup.
+        if checksum.finalize() != file.crc {
+            let error = StoreError::Damaged(format!("{} has changed since it was verified", file.name));
+            service.state.store.record_error(&error);
+            return Err(error.to_string());
         }
     }
     info!(index = export.manifest.index, bytes = export.manifest.bytes(), "backup sent");

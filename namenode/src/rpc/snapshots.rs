@@ -1,5 +1,6 @@
 //! Serves the files of Raft snapshots to other members, and pulls them for this one.
 
+use std::convert::Infallible;
 use std::io::{Read, Seek, SeekFrom};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -8,6 +9,7 @@ use proto::v1;
 use proto::v1::raft_client::RaftClient;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 use tracing::{debug, warn};
@@ -22,6 +24,8 @@ pub(super) const CHUNKS_IN_FLIGHT: usize = 4;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long to wait for the next message from the source.
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The interval at which a member that is verifying a snapshot shows its source that it still needs it.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 /// The delay between retries while the raft thread's inbox is full.
 const BACK_OFF: Duration = Duration::from_millis(1);
 
@@ -90,6 +94,8 @@ enum SnapshotPullError {
     Status(#[from] Status),
     #[error("{name} ended {missing} bytes too early")]
     Truncated { name: String, missing: u64 },
+    #[error("its verification has failed: {0}")]
+    Verification(#[from] tokio::task::JoinError),
     #[error("the source does not respond")]
     Timeout,
     #[error("node {0} is not a member")]
@@ -144,7 +150,40 @@ impl SnapshotFetcher {
                 result => result?,
             }
         }
-        Ok(staging.complete(&fetch.manifest)?)
+        let cancellation = CancellationToken::new();
+        let _cancel_on_drop = cancellation.clone().drop_guard();
+        let manifest = fetch.manifest.clone();
+        let verification =
+            tokio::task::spawn_blocking(move || staging.complete(&manifest, &|| cancellation.is_cancelled()));
+        tokio::select! {
+            result = verification => Ok(result??),
+            never = self.keep_alive(&mut client, fetch) => match never {},
+        }
+    }
+
+    /// Keeps the source from giving up the snapshot, and the log after it, while a large state is verified.
+    async fn keep_alive(&self, client: &mut RaftClient<Channel>, fetch: &SnapshotFetch) -> Infallible {
+        loop {
+            tokio::time::sleep(KEEP_ALIVE_INTERVAL).await;
+            if let Some(file) = fetch.manifest.files.first() {
+                // After a failure the source sends a newer snapshot, which cancels this one.
+                let _ =
+                    tokio::time::timeout(RECEIVE_TIMEOUT, client.read_snapshot(self.request(fetch, file, file.length)))
+                        .await;
+            }
+        }
+    }
+
+    fn request(&self, fetch: &SnapshotFetch, file: &ManifestFile, offset: u64) -> v1::SnapshotRead {
+        v1::SnapshotRead {
+            cluster: self.service.member.config.cluster.as_bytes().to_vec(),
+            from: self.service.member.config.settings.member.node,
+            index: fetch.manifest.index,
+            term: fetch.manifest.term,
+            file: file.name.clone(),
+            offset,
+            hello: Some(super::hello::hello(&self.service, fetch.from)),
+        }
     }
 
     async fn receive(
@@ -155,15 +194,7 @@ impl SnapshotFetcher {
         mut incoming: IncomingFile,
     ) -> Result<(), SnapshotPullError> {
         if incoming.missing() > 0 {
-            let request = v1::SnapshotRead {
-                cluster: self.service.member.config.cluster.as_bytes().to_vec(),
-                from: self.service.member.config.settings.member.node,
-                index: fetch.manifest.index,
-                term: fetch.manifest.term,
-                file: file.name.clone(),
-                offset: incoming.offset(),
-                hello: Some(super::hello::hello(&self.service, fetch.from)),
-            };
+            let request = self.request(fetch, file, incoming.offset());
             let response = tokio::time::timeout(RECEIVE_TIMEOUT, client.read_snapshot(request)).await;
             let mut chunks = response.map_err(|_| SnapshotPullError::Timeout)??.into_inner();
             while incoming.missing() > 0 {

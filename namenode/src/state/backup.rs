@@ -158,7 +158,7 @@ pub fn restore(config: &NamenodeConfig, mut backup: impl Read) -> Result<Restore
         }
         incoming.finish()?;
     }
-    staging.complete(&manifest)?;
+    staging.complete(&manifest, &|| false)?;
 
     // The identity file is written last, because it makes the directory usable.
     let founder = identity::new_founder(node)?;

@@ -8,9 +8,11 @@
 //! 4. The database is replaced only under the write lock, which excludes all readers; see `raft::snapshot`.
 //! 5. The status of every iterator is checked at its end. It stops at a damaged file, which would silently truncate a
 //!    listing.
+//! 6. A copy of the state is read in full before it is used, and a store that is known to be damaged is not copied.
 
 mod bounded;
 mod recent;
+mod scan;
 #[cfg(test)]
 mod tests;
 mod view;
@@ -20,12 +22,12 @@ use std::sync::Arc;
 
 use consensus::AppliedState;
 use namespace::view::RowWrite;
-use nonpoison::{RwLock, RwLockReadGuard};
+use nonpoison::{Mutex, RwLock, RwLockReadGuard};
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::perf::{PerfStatsLevel, set_perf_stats};
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType,
-    FlushOptions, Options, ReadOptions, ReadTier, WriteBatch, WriteOptions,
+    ErrorKind, FlushOptions, Options, ReadOptions, ReadTier, WriteBatch, WriteOptions,
 };
 use types::ByteSize;
 
@@ -63,6 +65,8 @@ pub enum StoreError {
     Rocks { action: &'static str, reason: String },
     #[error("the applied index in the state store cannot be read: {0}")]
     Applied(String),
+    #[error("the state is damaged: {0}")]
+    Damaged(String),
 }
 
 pub(crate) struct StateStore {
@@ -71,6 +75,8 @@ pub(crate) struct StateStore {
     /// The database. `None` only during a replacement under the write lock (invariant 4), or after a failed one.
     db: RwLock<Option<DB>>,
     write: WriteOptions,
+    /// The first damage that a scan has found. It is known until the process ends or the database is replaced.
+    damage: Mutex<Option<String>>,
 }
 
 /// A guard that prevents the replacement of the database. It should be held for one query only.
@@ -113,7 +119,7 @@ impl StateStore {
         let db = RwLock::new(Some(open(dir, &cache)?));
         let mut write = WriteOptions::default();
         write.disable_wal(true);
-        Ok(Self { dir: dir.to_owned(), cache, db, write })
+        Ok(Self { dir: dir.to_owned(), cache, db, write, damage: Mutex::default() })
     }
 
     /// Returns a guard from which snapshots are taken.
@@ -131,7 +137,30 @@ impl StateStore {
         }
         replace()?;
         *db = Some(open(&self.dir, &self.cache)?);
+        *self.damage.lock() = None;
         Ok(())
+    }
+
+    /// Returns the description of the known damage, if any (invariant 6).
+    pub(crate) fn damage(&self) -> Option<String> {
+        self.damage.lock().clone()
+    }
+
+    /// Records the error of a scan of this store or of one of its checkpoints, if it means damage.
+    pub(crate) fn record_error(&self, error: &StoreError) {
+        if let StoreError::Damaged(reason) = error {
+            self.damage.lock().get_or_insert_with(|| {
+                tracing::error!(reason, "the state of this namenode is damaged; see ashlar admin doctor");
+                reason.clone()
+            });
+        }
+    }
+
+    /// Verifies about `bytes` of rows, beginning with the key `from`. Returns the next key, or `None` at the end.
+    pub(crate) fn scrub(&self, from: &[u8], bytes: usize) -> Result<Option<Vec<u8>>, StoreError> {
+        let state = self.state();
+        scan::verify_page(state.db(), family(state.db(), ROWS), from, bytes)
+            .inspect_err(|error| self.record_error(error))
     }
 
     /// Creates a consistent, hard-linked copy of the state in `dir`, which must not exist.
@@ -221,6 +250,31 @@ fn open(dir: &Path, cache: &Cache) -> Result<DB, StoreError> {
     options.set_max_total_wal_size(0);
     let families = [ROWS, RAFT].map(|name| ColumnFamilyDescriptor::new(name, family_options(cache)));
     DB::open_cf_descriptors(&options, dir, families).map_err(rocks_error("open"))
+}
+
+/// Reads all rows of a store that is not in use, with their checksums (invariant 6). It fails early once `is_cancelled`.
+pub(crate) fn verify(dir: &Path, is_cancelled: &dyn Fn() -> bool) -> Result<(), StoreError> {
+    const PAGE_BYTES: usize = 16 << 20;
+    let cache = Cache::new_lru_cache(PAGE_BYTES);
+    let families = [ROWS, RAFT].map(|name| ColumnFamilyDescriptor::new(name, family_options(&cache)));
+    let db = DB::open_cf_descriptors_read_only(&Options::default(), dir, families, false).map_err(|error| {
+        // An IO error may only mean a lack of descriptors here.
+        if error.kind() == ErrorKind::Corruption {
+            StoreError::Damaged(error.into_string())
+        } else {
+            rocks_error("open")(error)
+        }
+    })?;
+    for name in [ROWS, RAFT] {
+        let mut next = Some(Vec::new());
+        while let Some(from) = next {
+            if is_cancelled() {
+                return Err(StoreError::Rocks { action: "be verified", reason: "cancelled".to_owned() });
+            }
+            next = scan::verify_page(&db, family(&db, name), &from, PAGE_BYTES)?;
+        }
+    }
+    Ok(())
 }
 
 /// Reads the applied state of a store that is not in use, without changing it.

@@ -7,7 +7,7 @@
 //!
 //! Invariants, cited by tests:
 //! 1. Raft sees a snapshot only when all its files are synced on the follower, with the lengths and checksums of the
-//!    manifest.
+//!    manifest, and both members have read all its rows.
 //! 2. An interrupted pull resumes where it stopped. A file that does not match the manifest is fetched again or
 //!    refused.
 //! 3. An installation that is interrupted at any step is completed by the next start, before anything is served.

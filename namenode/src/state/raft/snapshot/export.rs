@@ -82,6 +82,10 @@ impl SnapshotExports {
         self.requests.lock().take();
     }
 
+    fn is_closed(&self) -> bool {
+        self.requests.lock().is_none()
+    }
+
     fn current(&self) -> MutexGuard<'_, ExportState> {
         self.current.lock()
     }
@@ -193,6 +197,11 @@ impl SnapshotExporter {
                 }
                 Err(RecvTimeoutError::Disconnected) => return Ok(()),
             }
+            // Raft repeats its request at every tick.
+            if self.store.damage().is_some() {
+                self.exports.publish(None);
+                continue;
+            }
             let started = Instant::now();
             let result = self.create_checkpoint();
             match &result {
@@ -215,8 +224,16 @@ impl SnapshotExporter {
             fs::remove_dir_all(&temp_dir).map_err(io)?;
         }
         self.store.checkpoint(&temp_dir)?;
+        // The scan follows the checksums of the manifest, so that one of the two finds damage whenever it happens.
+        let files = list_files(&temp_dir, &mut self.checksums.lock());
+        if let Err(error) = store::verify(&temp_dir, &|| self.exports.is_closed()) {
+            self.store.record_error(&error);
+            // Its hard links would keep obsolete table files. If this fails, the next attempt or start removes them.
+            let _ = fs::remove_dir_all(&temp_dir);
+            return Err(error);
+        }
+        let files = files.map_err(io)?;
         let applied = store::peek(&temp_dir)?;
-        let files = list_files(&temp_dir, &mut self.checksums.lock()).map_err(io)?;
         let dir = self.member_dir.join(format!("{PREFIX}{}", applied.index));
         if dir.exists() {
             // An earlier checkpoint of the same index is still being pulled, and its export owns the directory.

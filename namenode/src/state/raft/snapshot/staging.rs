@@ -98,8 +98,9 @@ impl SnapshotStaging {
         Ok(IncomingFile { file, path, expected: expected.clone(), hasher: crc32fast::Hasher::new(), length: 0 })
     }
 
-    /// Checks that the files hold the state of the manifest, and syncs their directory (invariant 1).
-    pub(crate) fn complete(&self, manifest: &Manifest) -> Result<(), StagingError> {
+    /// Checks that the files hold the intact state of the manifest, and syncs their directory (invariant 1). An older
+    /// source computes the checksums of the manifest without verifying its files.
+    pub(crate) fn complete(&self, manifest: &Manifest, is_cancelled: &dyn Fn() -> bool) -> Result<(), StagingError> {
         for expected in &manifest.files {
             let path = self.dir.join(&expected.name);
             let length = fs::metadata(&path).map_err(io_error(&path))?.len();
@@ -107,6 +108,7 @@ impl SnapshotStaging {
                 return Err(StagingError::Corrupt { name: expected.name.clone(), length, crc: 0 });
             }
         }
+        store::verify(&self.dir, is_cancelled)?;
         let applied_state = store::peek(&self.dir)?;
         if (applied_state.index, applied_state.term) != manifest.at() {
             return Err(StagingError::Index {

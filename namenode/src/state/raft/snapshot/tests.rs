@@ -53,7 +53,7 @@ fn pull(export: &SnapshotExport, member_dir: &Path) -> Result<u64, StagingError>
         incoming.write(&bytes)?;
         incoming.finish()?;
     }
-    staging.complete(&export.manifest)?;
+    staging.complete(&export.manifest, &|| false)?;
     Ok(bytes_transferred)
 }
 
@@ -177,12 +177,12 @@ fn mismatched_file_is_refused_and_fetched_again() {
     assert!(!path.exists(), "a corrupt file must be removed");
     let mut incoming = staging.resume(file).expect("readable").expect("the file is incomplete");
     assert!(matches!(incoming.write(&[&corrupt_bytes[..], b"x"].concat()), Err(StagingError::Corrupt { .. })));
-    assert!(staging.complete(manifest).is_err(), "files are missing");
+    assert!(staging.complete(manifest, &|| false).is_err(), "files are missing");
     fs::write(&path, &corrupt_bytes).expect("written");
     assert_eq!(pull(&export, dir.path()).expect("intact"), manifest.bytes());
     let other_manifest = Manifest { index: 69, ..manifest.clone() };
     assert!(matches!(
-        staging.complete(&other_manifest),
+        staging.complete(&other_manifest, &|| false),
         Err(StagingError::Index { found: (70, 5), expected: (69, 5) })
     ));
 }
@@ -222,4 +222,46 @@ fn checkpoint_is_created_once_and_kept_while_in_use() {
     assert!(!files.exists());
     exports.close();
     assert_eq!(thread.join().expect("no panic"), Ok(()));
+}
+
+/// Changes one bit in the rows of the largest table file in a directory, and returns its name.
+fn rot(dir: &Path) -> String {
+    let files = fs::read_dir(dir).expect("listed").map(|entry| entry.expect("listed").path());
+    let tables = files.filter(|path| path.extension().is_some_and(|extension| extension == "sst"));
+    let table = tables.max_by_key(|path| fs::metadata(path).expect("present").len()).expect("there is a table file");
+    let mut bytes = fs::read(&table).expect("readable");
+    bytes[100] ^= 1;
+    fs::write(&table, bytes).expect("written");
+    table.file_name().expect("it has a name").to_string_lossy().into_owned()
+}
+
+#[test]
+fn damaged_state_is_found_by_a_checkpoint_and_by_the_scrub() {
+    for is_scrub in [false, true] {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let store = store(&dir.path().join("state"));
+        commit(&store, 70, 5, b"new");
+        let exporter = SnapshotExporter::new(dir.path(), store.clone(), &SnapshotExports::new()).expect("started");
+        let check = || match is_scrub {
+            true => store.scrub(&[], usize::MAX).is_ok(),
+            false => exporter.create_checkpoint().is_ok(),
+        };
+        store.flush().expect("flushed");
+        assert!(check() && store.damage().is_none());
+        rot(&dir.path().join("state"));
+        assert!(!check() && store.damage().is_some_and(|reason| reason.contains("checksum mismatch")));
+    }
+}
+
+/// Checks invariant 1 for a source that does not verify its checkpoint.
+#[test]
+fn damaged_snapshot_with_a_matching_manifest_is_refused() {
+    let (source_dir, mut export) = source();
+    let checkpoint = source_dir.path().join("state-snapshot-70");
+    let name = rot(&checkpoint);
+    let file = export.manifest.files.iter_mut().find(|file| file.name == name).expect("listed");
+    file.crc = export::checksum(&checkpoint.join(name)).expect("readable").1;
+    let target = tempfile::tempdir().expect("a temporary directory");
+    let error = pull(&export, target.path()).expect_err("refused").to_string();
+    assert!(error.contains("the state is damaged"), "{error}");
 }
