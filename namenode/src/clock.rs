@@ -1,5 +1,7 @@
 //! The wall clock for command timestamps, and the monotonic clocks for Raft and for peer timeouts.
 
+mod vote;
+
 use std::sync::Weak;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -7,13 +9,15 @@ use nonpoison::Mutex;
 use tracing::warn;
 use types::Timestamp;
 
+use vote::{ClockPair, ClockVote};
+pub(crate) use vote::{ClockSource, ClockStanding};
+
 const TICK_INTERVAL: Duration = Duration::from_millis(500);
 /// The longest interval between two ticks that counts as running time. The remainder is a pause.
 const MAX_TICK_GAP: Duration = Duration::from_secs(1);
 
-/// Returns the wall-clock time with which the leader stamps commands. `apply` keeps these stamps from running
-/// backwards, and never compares them with a clock.
-pub(crate) fn wall_clock() -> Timestamp {
+/// Returns the time of this machine, which may be wrong. Decisions use [`WallClock`].
+pub(crate) fn system_time() -> Timestamp {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Timestamp::EPOCH.saturating_add(since_epoch)
 }
@@ -22,6 +26,42 @@ pub(crate) fn wall_clock() -> Timestamp {
 pub(crate) fn boot_time() -> Duration {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
     Duration::new(time.tv_sec.unsigned_abs(), u32::try_from(time.tv_nsec).expect("nanoseconds fit in u32"))
+}
+
+/// The time with which the leader stamps commands and expires data: that of this machine, as long as the other nodes confirm it.
+///
+/// `apply` keeps the stamps from running backwards, so a single wrong one would stay in the state.
+#[derive(Debug)]
+pub(crate) struct WallClock(Mutex<ClockVote>);
+
+impl WallClock {
+    /// Creates the clock of a member whose state has this time and lists this number of other members and datanodes.
+    pub(crate) fn new(state_time: Timestamp, other_nodes: usize) -> Self {
+        Self(Mutex::new(ClockVote::new(boot_time(), state_time, other_nodes)))
+    }
+
+    pub(crate) fn now(&self) -> Timestamp {
+        self.0.lock().read(local_clocks()).0
+    }
+
+    pub(crate) fn standing(&self) -> ClockStanding {
+        self.0.lock().read(local_clocks()).1
+    }
+
+    /// Records the system time in a message that has just arrived. It is 0 from an older version.
+    pub(crate) fn record(&self, source: ClockSource, nanos: u64) {
+        self.0.lock().record(source, (nanos != 0).then(|| Timestamp::from_nanos(nanos)), boot_time());
+    }
+}
+
+impl Default for WallClock {
+    fn default() -> Self {
+        Self::new(Timestamp::EPOCH, 0)
+    }
+}
+
+fn local_clocks() -> ClockPair {
+    ClockPair { system: system_time(), boot: boot_time() }
 }
 
 /// A monotonic clock that stops while this process is suspended, and thus cannot receive heartbeats.

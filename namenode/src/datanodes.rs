@@ -31,7 +31,7 @@ use tls::PublicKey;
 use tracing::warn;
 use types::{ClusterId, NodeId, StorageId};
 
-use crate::clock::{RunningClock, wall_clock};
+use crate::clock::{RunningClock, WallClock, system_time};
 use crate::diagnostics::HeartbeatDiagnostics;
 use crate::keyring::Keyring;
 use crate::settings::NamenodeSettings;
@@ -195,6 +195,7 @@ pub(crate) struct DatanodeRegistry {
     classes: RwLock<Arc<ClassTable>>,
     /// The source of all instants in this struct.
     clock: Arc<RunningClock>,
+    pub(crate) wall_clock: Arc<WallClock>,
     /// The start of this process. A datanode that has sent no heartbeat yet counts as silent since then.
     started: Instant,
     suspect_after: Duration,
@@ -242,6 +243,7 @@ impl DatanodeRegistry {
         cluster: ClusterId,
         settings: &NamenodeSettings,
         clock: Arc<RunningClock>,
+        wall_clock: Arc<WallClock>,
     ) -> Result<Self, String> {
         let master_keys = settings.keys.encryption.as_ref().map(MasterKeys::open).transpose()?;
         Ok(Self {
@@ -251,6 +253,7 @@ impl DatanodeRegistry {
             classes: RwLock::default(),
             started: clock.now(),
             clock,
+            wall_clock,
             suspect_after: settings.datanodes.suspect_after,
             dead_after: settings.datanodes.dead_after,
             repair_after: settings.repair.repair_after,
@@ -262,7 +265,7 @@ impl DatanodeRegistry {
             racks: Arc::new(RackResolver::open(settings)?),
             diagnostics: HeartbeatDiagnostics::new(settings.datanodes.suspect_after),
             // Two leaders in a row should not make the same choices.
-            seed: AtomicU64::new(wall_clock().nanos()),
+            seed: AtomicU64::new(system_time().nanos()),
         })
     }
 
@@ -499,7 +502,7 @@ impl DatanodeRegistry {
     /// state.
     pub(crate) fn services(&self) -> (BTreeSet<NodeId>, Vec<(NodeId, ServiceState)>) {
         let table = self.table();
-        let now = wall_clock();
+        let now = self.wall_clock.now();
         let services = || table.rows.values().map(|row| (row.id, row.service()));
         let leaving_nodes =
             services().filter(|(_, service)| *service == ServiceState::Decommissioning).map(|(node, _)| node);

@@ -5,7 +5,6 @@ use std::time::Instant;
 
 use namespace::incident::{self, IncidentKind};
 
-use crate::clock::wall_clock;
 use crate::rpc::{self, ServiceContext};
 
 /// A weak handle to a running namenode that refreshes its gauges.
@@ -34,9 +33,9 @@ impl Probe {
             let lost_writes = incidents.iter().filter(|incident| incident.kind == IncidentKind::LostWrites).count();
             gauges.clients_with_lost_writes.set(i64::try_from(lost_writes).unwrap_or(i64::MAX));
             gauges.journals.observe(&state.snapshot())?;
-            gauges.feeds.observe(&state.snapshot(), wall_clock())?;
-            gauges.subscriptions.observe(&state.snapshot(), wall_clock())?;
-            gauges.snapshots.observe(&state.snapshot(), wall_clock())
+            gauges.feeds.observe(&state.snapshot(), reader.now())?;
+            gauges.subscriptions.observe(&state.snapshot(), reader.now())?;
+            gauges.snapshots.observe(&state.snapshot(), reader.now())
         };
         if let Ok(Err(error)) = tokio::task::spawn_blocking(observe).await {
             tracing::warn!(%error, "cannot read the state for the metrics");

@@ -55,8 +55,8 @@ use tokio::runtime::Handle as Runtime;
 use tokio::sync::watch;
 use tonic::Status;
 use tonic::transport::Server;
+use types::Timestamp;
 
-use crate::clock::wall_clock;
 use crate::datanodes::DatanodeRegistry;
 use crate::leader::{LeaderEvent, LeaderStatus};
 use crate::member::failure::FailureReporter;
@@ -98,6 +98,10 @@ pub(crate) struct ServiceContext {
 }
 
 impl ServiceContext {
+    pub(crate) fn now(&self) -> Timestamp {
+        self.datanodes.wall_clock.now()
+    }
+
     fn not_leader(&self) -> v1::NotLeader {
         let leadership = self.state.raft.leadership();
         // A leader that is not serving yet does not redirect to itself, so the client retries.
@@ -126,7 +130,7 @@ impl ServiceContext {
     /// Proposes commands without a session or a principal, and waits for their results. If they need several log
     /// entries, the first ones may have been applied despite a refusal.
     async fn propose(&self, commands: Vec<Command>) -> Result<ProposalResults, RaftRefusal> {
-        let time = wall_clock();
+        let time = self.now();
         let requests = commands.into_iter().map(|command| Request {
             time,
             origin: None,

@@ -16,7 +16,7 @@ use crate::clients::locks::LockQueue;
 use crate::clients::server_reports::ServerReports;
 use crate::clients::sessions::SessionActivity;
 use crate::clients::watches::Watches;
-use crate::clock::RunningClock;
+use crate::clock::{RunningClock, WallClock};
 use crate::datanodes::DatanodeRegistry;
 use crate::leader::{self, ApplyObserver, Lane, Leader, LeaderEvent, LeaderStatus};
 use crate::member::failure::FailureReporter;
@@ -85,10 +85,13 @@ pub(crate) fn open(
     raft::finish_install(&member_dir)?;
 
     let store = Arc::new(StateStore::open(&member_dir.state(), settings.member.cache)?);
-    let access = Arc::new(AccessControl::new(&config, Arc::clone(&store)).map_err(NamenodeStartError::Config)?);
+    let wall_clock = Arc::new(open_clock(&config, &store)?);
+    let access = Arc::new(
+        AccessControl::new(&config, Arc::clone(&store), wall_clock.clone()).map_err(NamenodeStartError::Config)?,
+    );
     let clock = Arc::new(RunningClock::default());
     runtime.spawn(RunningClock::run(Arc::downgrade(&clock)));
-    let mut datanodes = open_datanodes(&config, &store, clock.clone())?;
+    let mut datanodes = open_datanodes(&config, &store, clock.clone(), wall_clock.clone())?;
     datanodes.searches = metrics.leader.placement_searches.clone();
     let datanodes = Arc::new(datanodes);
     // This member must not serve or lead before it has tried to unwrap its keys.
@@ -122,6 +125,7 @@ pub(crate) fn open(
         stall_timeouts: StallTimeouts { hand_over: settings.log.stall_hand_over, abort: settings.log.stall_abort },
         roster: member.roster.clone(),
         quarantine: member.quarantine.clone(),
+        wall_clock,
         metrics: metrics.clone(),
     };
     let status = Arc::new(LeaderStatus::new(watches.clone()));
@@ -205,15 +209,25 @@ pub(crate) fn open(
     Ok((service, threads, messages))
 }
 
+fn read_error(error: ViewError) -> StoreError {
+    StoreError::Rocks { action: "read", reason: error.to_string() }
+}
+
+fn open_clock(config: &NamenodeConfig, store: &StateStore) -> Result<WallClock, StoreError> {
+    let members = store.applied()?.map_or(config.namenodes.len(), |applied| applied.group.members.len());
+    let datanodes = namespace::query::nodes(store).map_err(read_error)?.len();
+    Ok(WallClock::new(namespace::query::time(store).map_err(read_error)?, members.saturating_sub(1) + datanodes))
+}
+
 /// Creates the datanode registry and loads it from the state.
 fn open_datanodes(
     config: &NamenodeConfig,
     store: &StateStore,
     clock: Arc<RunningClock>,
+    wall_clock: Arc<WallClock>,
 ) -> Result<DatanodeRegistry, NamenodeStartError> {
-    let read_error = |error: ViewError| StoreError::Rocks { action: "read", reason: error.to_string() };
-    let datanodes =
-        DatanodeRegistry::open(config.cluster, &config.settings, clock).map_err(NamenodeStartError::Config)?;
+    let datanodes = DatanodeRegistry::open(config.cluster, &config.settings, clock, wall_clock)
+        .map_err(NamenodeStartError::Config)?;
     datanodes.load(namespace::query::nodes(store).map_err(read_error)?);
     datanodes.load_keys(namespace::query::keyed_nodes(store).map_err(read_error)?);
     datanodes.load_drains(namespace::query::draining_volumes(store).map_err(read_error)?);

@@ -15,7 +15,6 @@ use types::{ByteSize, NodeId, StorageId};
 
 use super::topology::Topology;
 use super::{DatanodeEntry, DatanodeRegistry, media};
-use crate::clock::wall_clock;
 
 impl DatanodeRegistry {
     pub(crate) fn topology(&self) -> Arc<Topology> {
@@ -61,7 +60,8 @@ impl DatanodeRegistry {
 
     fn build_topology(&self, version: u64) -> Topology {
         let classes = ClassTable::clone(&self.classes());
-        let mut facts = ClusterFacts { policy: self.policy, classes, now: wall_clock(), ..ClusterFacts::default() };
+        let mut facts =
+            ClusterFacts { policy: self.policy, classes, now: self.wall_clock.now(), ..ClusterFacts::default() };
         let mut volumes = VolumeLists::default();
         let mut heartbeat_ages = BTreeMap::new();
         let table = self.table();

@@ -10,7 +10,6 @@ use types::token::Right;
 use types::{BlockId, GenStamp, NodeId, StorageId, Timestamp};
 
 use super::{DatanodeRegistry, DatanodeTable};
-use crate::clock::wall_clock;
 use crate::tokens::TokenRecipient;
 
 /// The distances between a replica and its reader: the same host, the same rack, or elsewhere.
@@ -95,7 +94,7 @@ impl DatanodeRegistry {
     /// Returns the pipeline locations for a writer, with the tokens that let the datanodes connect to each other.
     pub(crate) fn for_writer(&self, locations: &[BlockLocation]) -> Vec<v1::Location> {
         let table = self.table();
-        let now = wall_clock();
+        let now = self.wall_clock.now();
         let targets = locations.iter().filter_map(|location| {
             let target = table.to_wire(location)?;
             let peer = table.transfer_key(location.node).zip(target.transfer.parse::<SocketAddr>().ok());

@@ -7,7 +7,7 @@ use super::*;
 const CLUSTER: ClusterId = ClusterId::from_bytes([7; 16]);
 
 fn datanodes(settings: &NamenodeSettings) -> DatanodeRegistry {
-    DatanodeRegistry::open(CLUSTER, settings, Arc::default()).expect("the rack map is valid or absent")
+    DatanodeRegistry::open(CLUSTER, settings, Arc::default(), Arc::default()).expect("the rack map is valid or absent")
 }
 
 fn storage(node: u64) -> StorageId {

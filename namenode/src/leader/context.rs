@@ -14,12 +14,11 @@ use namespace::stripes::StripeFacts;
 use namespace::view::ViewError;
 use namespace::{StripeError, margin, query};
 use tracing::{debug, info, warn};
-use types::ClusterLevel;
+use types::{ClusterLevel, Timestamp};
 
 use super::status::LeaderStatus;
 use crate::active_settings::ActiveSettings;
 use crate::clients::sessions::SessionActivity;
-use crate::clock::wall_clock;
 use crate::datanodes::DatanodeRegistry;
 use crate::metrics::NamenodeMetrics;
 use crate::settings::NamenodeSettings;
@@ -87,6 +86,10 @@ impl LeaderContext {
         Ok(())
     }
 
+    pub(super) fn now(&self) -> Timestamp {
+        self.datanodes.wall_clock.now()
+    }
+
     /// Returns whether a task must make no changes, because of safe mode or because it is paused.
     pub(super) fn is_suspended(&self, task: Option<BackgroundTask>) -> bool {
         self.safe_mode || task.is_some_and(|task| self.is_paused(task))
@@ -148,7 +151,7 @@ impl LeaderContext {
         cipher: Option<Cipher>,
         commands: impl Iterator<Item = Command>,
     ) -> Vec<EntryRequests> {
-        let time = wall_clock();
+        let time = self.now();
         let topology = LazyCell::new(|| self.datanodes.topology());
         let with_margin_check = |command: Command| match self.level >= margin::SINCE {
             true => command.keeping_margin(self.datanodes.spread_rule(), || topology.outages.clone()),

@@ -21,8 +21,6 @@ use namespace::view::{View, ViewError};
 use nonpoison::{Mutex, MutexGuard};
 use types::{BlockId, ByteSize, GenStamp, InodeId, StorageId, Timestamp};
 
-use crate::clock::wall_clock;
-
 /// The number of replicas read per query while counting.
 const PAGE: usize = 10_000;
 
@@ -253,8 +251,8 @@ impl PendingDeletions {
 
 /// Returns the current time for deciding what is due. It is not before any removal in the state, even if the local
 /// clock is behind an earlier leader's clock.
-pub(crate) fn time(state: &dyn View) -> Result<Timestamp, ViewError> {
-    Ok(query::time(state)?.max(wall_clock()))
+pub(crate) fn time(state: &dyn View, now: Timestamp) -> Result<Timestamp, ViewError> {
+    Ok(query::time(state)?.max(now))
 }
 
 #[cfg(test)]

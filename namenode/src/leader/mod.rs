@@ -42,6 +42,7 @@ use namespace::view::ViewError;
 use nonpoison::RwLock;
 use tracing::{debug, info};
 
+use crate::clock::ClockStanding;
 use crate::queue::Receiver;
 
 pub(crate) use context::LeaderContext;
@@ -135,7 +136,8 @@ impl Leader {
         self.context.begin_round()?;
         let metrics = &self.context.metrics.leader;
         let mut is_busy = false;
-        for (name, task) in tasks {
+        let may_expire = self.context.datanodes.wall_clock.standing() == ClockStanding::Confirmed;
+        for (name, task) in tasks.iter_mut().filter(|(_, task)| may_expire || !task.expires_data()) {
             if !self.context.is_suspended(task.kind()) || task.runs_while_suspended() {
                 let step_started = Instant::now();
                 is_busy |= task.step(&self.context, events)? == NextStep::Now;

@@ -5,7 +5,6 @@ use proto::{WireError, v1};
 use types::InodeId;
 
 use super::operation::{QueryHandler, QueryInputs, ReplyResult};
-use crate::clock::wall_clock;
 use crate::wire::fields::place;
 use crate::wire::snapshots;
 
@@ -52,7 +51,7 @@ impl QueryHandler for FindSnapshots {
             resume: resume.map(InodeId::get),
             count: totals.count,
             raw_bytes: totals.raw_bytes,
-            now: wall_clock().nanos(),
+            now: ctx.datanodes.wall_clock.now().nanos(),
         }))
     }
 }

@@ -3,7 +3,6 @@ use namespace::{QueryError, notification};
 use proto::{WireError, v1};
 
 use super::operation::{QueryHandler, QueryInputs, ReplyResult};
-use crate::clock::wall_clock;
 use crate::wire;
 
 /// Returns the subscriptions with their backlogs.
@@ -27,7 +26,7 @@ impl QueryHandler for ListSubscriptions {
 
     fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
         notification::check_operator(ctx.caller)?;
-        let summaries = notification::summaries(ctx.committed, wall_clock())?;
+        let summaries = notification::summaries(ctx.committed, ctx.datanodes.wall_clock.now())?;
         let has_any = !summaries.is_empty();
         let selected = summaries.into_iter().filter(|summary| !self.only_due || summary.is_due_for(ctx.session));
         let subscriptions = selected.map(wire::notifications::subscription).collect();

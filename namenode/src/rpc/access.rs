@@ -43,6 +43,7 @@ use self::old_key::OldKey;
 use self::refused_hosts::RefusedHosts;
 pub(super) use self::requester::Requester;
 use self::users::{AuthenticatedUser, LocalUsers};
+use crate::clock::WallClock;
 use crate::rpc::peer::{PeerIdentity, RpcPeer};
 use crate::settings::{LocalAccess, NamenodeConfig, NamenodeSettings};
 use crate::state::raft::RaftHandle;
@@ -76,11 +77,16 @@ pub(crate) struct AccessControl {
     users: LocalUsers,
     /// The state, from which keys and the supergroup are read.
     store: Arc<StateStore>,
+    wall_clock: Arc<WallClock>,
     pub(super) refused: RefusedHosts,
 }
 
 impl AccessControl {
-    pub(crate) fn new(config: &NamenodeConfig, store: Arc<StateStore>) -> Result<Self, String> {
+    pub(crate) fn new(
+        config: &NamenodeConfig,
+        store: Arc<StateStore>,
+        wall_clock: Arc<WallClock>,
+    ) -> Result<Self, String> {
         let mut trusted_uids = trusted_users(&config.settings)?;
         trusted_uids.extend([0, rustix::process::geteuid().as_raw()]);
         let cluster_key = config.credentials.as_ref().map(|credentials| credentials.cluster_key);
@@ -93,6 +99,7 @@ impl AccessControl {
             trusted_uids,
             users: LocalUsers::default(),
             store,
+            wall_clock,
             refused: RefusedHosts::default(),
         })
     }

@@ -17,7 +17,6 @@ use super::ServiceContext;
 use super::access::Requester;
 use super::status::{space, status};
 use crate::audit::{AuditRecord, AuditSource};
-use crate::clock::wall_clock;
 use crate::rpc::peer::RpcPeer;
 use crate::wire;
 
@@ -542,7 +541,7 @@ impl AdminService {
     }
 
     async fn change_service(&self, request: v1::SetServiceRequest) -> Result<v1::SetServiceReply, Status> {
-        let service = wire::service(&request, wall_clock());
+        let service = wire::service(&request, self.0.now());
         let (node, service) = service.map_err(|error| Status::invalid_argument(error.to_string()))?;
         let by = super::jobs::operator_name(request.by)?;
         let command = Command::SetService(SetService { node, service, only_if: None, by: Some(by.clone()) });

@@ -13,7 +13,6 @@ use types::Timestamp;
 
 use super::snapshots::{CHUNKS_IN_FLIGHT, send};
 use super::{ServiceContext, jobs};
-use crate::clock::wall_clock;
 use crate::state::backup;
 use crate::state::raft::SnapshotExport;
 use crate::state::store::StoreError;
@@ -35,7 +34,7 @@ pub(super) fn start(service: &Arc<ServiceContext>, any_member: bool) -> Result<C
     let (chunks, stream) = mpsc::channel(CHUNKS_IN_FLIGHT);
     let service = service.clone();
     service.clone().lifetime.tasks.spawn(async move {
-        let started = wall_clock();
+        let started = service.now();
         record_backup(&service, None).await;
         let mut master_keys = service.datanodes.keyring.table().master_keys();
         let result = match tokio::time::timeout(CHECKPOINT_TIMEOUT, wait_for_checkpoint(&service)).await {

@@ -18,7 +18,7 @@ use types::{BlockId, ClusterLevel, Code, ErrorKind, GenStamp, NodeId, StorageId,
 
 use super::ServiceContext;
 use super::access::Requester;
-use crate::clock::wall_clock;
+use crate::clock::{ClockSource, system_time};
 use crate::datanodes::{Heartbeat, racks};
 use crate::diagnostics::HeartbeatReport;
 use crate::leader::{CopyBudget, LeaderEvent};
@@ -91,7 +91,7 @@ impl v1::datanodes_server::Datanodes for DatanodeService {
                 self.0.metrics.record_dispatch(&reply.tasks);
                 reply.tasks.iter_mut().for_each(|task| self.sign_order(task));
                 reply.neighbor = self.0.datanodes.neighbor(node).unwrap_or_default();
-                reply.now = wall_clock().nanos();
+                reply.now = self.0.now().nanos();
                 reply.level = self.0.state.progress.level.get().get();
                 let key = if let Requester::Datanode { .. } = requester { key } else { self.0.datanodes.key_of(node) };
                 match key {
@@ -169,7 +169,7 @@ impl DatanodeService {
 
     /// Adds the tokens that an order needs to access blocks on other datanodes.
     fn sign_order(&self, task: &mut v1::Task) {
-        let now = wall_clock();
+        let now = self.0.now();
         let sign = |block, generation, field, sources: &[v1::Location]| {
             let block = (proto::block_id(block, field).ok()?, GenStamp::new(generation));
             self.0.datanodes.sign(block, Right::Copy, sources.iter().map(|source| NodeId::new(source.node)), now)
@@ -274,7 +274,8 @@ impl DatanodeService {
         let stopping = request.stopping;
         let report = HeartbeatReport { instance, clock, version, level, unreachable, interval, stopping };
         if self.0.datanodes.is_registered_at(node, &heartbeat.transfer) {
-            self.0.datanodes.diagnostics.record(node, report, Instant::now(), wall_clock());
+            self.0.datanodes.diagnostics.record(node, report, Instant::now(), system_time());
+            self.0.datanodes.wall_clock.record(ClockSource::Datanode(node), request.clock);
         }
         let required_level = self.0.state.progress.level.get();
         if level < required_level {

@@ -12,7 +12,7 @@ use tonic::Status;
 use types::{NodeId, SessionId};
 
 use super::ServiceContext;
-use crate::clock::wall_clock;
+use crate::clock::system_time;
 use crate::wire;
 
 /// A writer is reported as silent after the session timeout divided by this number, by which time it has missed a
@@ -48,7 +48,7 @@ pub(super) async fn run(service: &Arc<ServiceContext>) -> Result<v1::ExamineRepl
     let subscriptions = if is_leader { service.read(list_subscriptions).await? } else { Vec::new() };
     let incidents = service.read(super::incidents::list).await?;
     Ok(v1::ExamineReply {
-        clock: wall_clock().nanos(),
+        clock: system_time().nanos(),
         version: crate::VERSION.to_owned(),
         datanodes,
         stuck,
@@ -93,7 +93,7 @@ pub(super) async fn network(service: &ServiceContext, passive: bool) -> v1::Exam
 }
 
 fn list_subscriptions(service: &ServiceContext) -> Result<Vec<v1::Subscription>, ViewError> {
-    let summaries = notification::summaries(&service.state.store.state().snapshot(), wall_clock())?;
+    let summaries = notification::summaries(&service.state.store.state().snapshot(), service.now())?;
     Ok(summaries.into_iter().map(wire::notifications::subscription).collect())
 }
 

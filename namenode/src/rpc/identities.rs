@@ -17,7 +17,6 @@ use types::NodeId;
 
 use super::ServiceContext;
 use super::access::Requester;
-use crate::clock::wall_clock;
 
 /// How long an invitation may be used.
 const INVITATION_TTL: Duration = Duration::from_secs(24 * 60 * 60);
@@ -34,7 +33,7 @@ pub(super) async fn invite(
 ) -> Result<v1::InviteNodeReply, Status> {
     let v1::InviteNodeRequest { name, key, replace, by: _ } = request;
     let valid_nanos = u64::try_from(INVITATION_TTL.as_nanos()).expect("the invitation TTL fits in u64");
-    let expires = wall_clock().saturating_add(INVITATION_TTL);
+    let expires = service.now().saturating_add(INVITATION_TTL);
     let invite = InviteNode { name, key: public_key(&key)?, valid_nanos, replace };
     super::jobs::submit(service, invite.into()).await?;
     Ok(v1::InviteNodeReply { expires: expires.nanos() })

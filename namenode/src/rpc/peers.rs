@@ -15,6 +15,7 @@ use tracing::{debug, info, warn};
 use types::{ClusterLevel, DiskId};
 
 use super::{CONNECTION_WINDOW, STREAM_WINDOW, ServiceContext};
+use crate::clock::{ClockSource, system_time};
 use crate::member::roster::{PeerHello, PeerRefusal, ProgramVersion};
 use crate::rpc::hello::hello;
 use crate::state::raft::{NewPeerQueues, PeerQueue};
@@ -179,6 +180,7 @@ fn empty_batch(service: &ServiceContext, node: u64, is_first: bool) -> v1::RaftB
         truncatable: service.state.progress.truncatable.get(),
         hello: is_first.then(|| hello(service, node)),
         stop_reason: String::new(),
+        clock: system_time().nanos(),
     }
 }
 
@@ -275,6 +277,7 @@ impl RaftService {
             from.persisted = batch.persisted;
             // Check every batch, because the member may have been removed since the last one.
             self.admit(from)?;
+            self.0.datanodes.wall_clock.record(ClockSource::Member(from.from), batch.clock);
             if !batch.stop_reason.is_empty() {
                 info!(node = from.from, reason = batch.stop_reason, "member is stopping");
                 self.0.member.roster.record_stop(from.from, &batch.stop_reason, Instant::now());

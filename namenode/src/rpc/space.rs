@@ -67,7 +67,7 @@ pub(super) async fn reclaim(service: &Arc<ServiceContext>, until: Timestamp) -> 
     let period = service.member.settings.current().removal.delete_grace;
     let guard = service.state.store.state();
     let state = guard.snapshot();
-    let time = leader::time(&state).map_err(internal_error)?;
+    let time = leader::time(&state, service.now()).map_err(internal_error)?;
     let until = if until == Timestamp::EPOCH { time } else { until.min(time) };
     service.leader.grace.reclaim(period, until);
     let due_ranges =
@@ -137,7 +137,12 @@ fn count_pending_deletions(service: &ServiceContext) -> Result<PendingDeletions,
     let period = service.member.settings.current().removal.delete_grace;
     let guard = service.state.store.state();
     let state = guard.snapshot();
-    let due = service.leader.grace.due(period, leader::time(&state)?, BackupsRow::load(&state)?, Instant::now());
+    let due = service.leader.grace.due(
+        period,
+        leader::time(&state, service.now())?,
+        BackupsRow::load(&state)?,
+        Instant::now(),
+    );
     let mut pending = PendingDeletions { uploads: query::upload_bytes(&state)?, ..PendingDeletions::default() };
     if !service.leader.stripes.summary().stripes.is_empty() {
         pending.trash_correction = query::coded_trash_correction(&state, TRASH_ROWS)?;

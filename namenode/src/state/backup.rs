@@ -16,7 +16,7 @@ use namespace::restore;
 use namespace::{AccessContext, QueryError, query};
 use types::{ByteSize, ClusterLevel, Timestamp};
 
-use crate::clock::wall_clock;
+use crate::clock::system_time;
 use crate::member::identity::{self, IdentityError};
 use crate::settings::NamenodeConfig;
 use crate::state::raft::{self, InstallError, MemberDirectory, RaftError, SnapshotStaging, StagingError};
@@ -168,7 +168,7 @@ pub fn restore(config: &NamenodeConfig, mut backup: impl Read) -> Result<Restore
     let mut removed: Vec<u64> = former.filter(|former| *former != node).collect();
     removed.sort_unstable();
     removed.dedup();
-    let now = wall_clock();
+    let now = system_time();
     let applied = AppliedState {
         index: restore::skip(manifest.index, now),
         term: skip_terms(manifest.term, now),

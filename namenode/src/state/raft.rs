@@ -40,7 +40,7 @@ use telemetry::QueueGauge as QueueMetrics;
 use tokio::sync::watch;
 use types::{BlockId, ClusterId, ClusterLevel, InodeId, SessionId, StorageId};
 
-use crate::clock::boot_time;
+use crate::clock::{WallClock, boot_time};
 use crate::member::failure::FailureReporter;
 use crate::member::progress::RaftProgress;
 use crate::member::quarantine::Quarantine;
@@ -334,6 +334,7 @@ pub(crate) struct RaftDependencies {
     pub(crate) stall_timeouts: StallTimeouts,
     pub(crate) roster: Arc<Roster>,
     pub(crate) quarantine: Quarantine,
+    pub(crate) wall_clock: Arc<WallClock>,
     pub(crate) metrics: Arc<NamenodeMetrics>,
 }
 
@@ -399,6 +400,7 @@ impl RaftThreads {
             stall_timeouts,
             roster,
             quarantine,
+            wall_clock,
             metrics,
         } = dependencies;
         let applied = load_applied(&store, &config)?;
@@ -440,6 +442,7 @@ impl RaftThreads {
                 roster,
                 disk: disk.clone(),
                 quarantine,
+                wall_clock,
                 metrics: metrics.clone(),
             },
             progress.clone(),

@@ -8,7 +8,6 @@ use proto::v1;
 use types::token::Right;
 use types::{BlockId, GenStamp};
 
-use crate::clock::wall_clock;
 use crate::datanodes::DatanodeRegistry;
 use crate::wire::catalog::NameCatalog;
 
@@ -139,5 +138,5 @@ pub(crate) fn sign(
     right: Right,
     locations: &[BlockLocation],
 ) -> Option<v1::Token> {
-    datanodes.sign(block, right, locations.iter().map(|location| location.node), wall_clock())
+    datanodes.sign(block, right, locations.iter().map(|location| location.node), datanodes.wall_clock.now())
 }

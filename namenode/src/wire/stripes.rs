@@ -8,7 +8,6 @@ use proto::v1;
 use types::token::Right;
 use types::{BlockId, ClusterLevel, GenStamp, NodeId};
 
-use crate::clock::wall_clock;
 use crate::datanodes::DatanodeRegistry;
 
 pub(crate) fn margin(Margin { hosts, racks }: Margin) -> v1::Margin {
@@ -100,7 +99,8 @@ pub(crate) fn check_order(
 pub(crate) fn sign_layout(layout: &mut v1::StripeLayout, datanodes: &DatanodeRegistry) {
     for block in layout.data.iter_mut().flat_map(|column| &mut column.blocks).chain(&mut layout.parity) {
         let sources = block.sources.iter().map(|location| NodeId::new(location.node));
-        block.token = token_subject(block).and_then(|block| datanodes.sign(block, Right::Copy, sources, wall_clock()));
+        block.token = token_subject(block)
+            .and_then(|block| datanodes.sign(block, Right::Copy, sources, datanodes.wall_clock.now()));
     }
 }
 
@@ -112,8 +112,8 @@ pub(crate) fn sign_encoding(task: &mut v1::EncodeStripe, datanodes: &DatanodeReg
         let block = layout.parity.get(target.index as usize).and_then(token_subject);
         let node = target.location.as_ref().map(|location| NodeId::new(location.node));
         target.token = block.zip(node).and_then(|(block, node)| match level >= margin::SINCE {
-            true => datanodes.sign_parity(block, node, wall_clock()),
-            false => datanodes.sign(block, Right::Write, [node], wall_clock()),
+            true => datanodes.sign_parity(block, node, datanodes.wall_clock.now()),
+            false => datanodes.sign(block, Right::Write, [node], datanodes.wall_clock.now()),
         });
     }
 }

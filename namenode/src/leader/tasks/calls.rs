@@ -5,7 +5,6 @@ use namespace::relay;
 use namespace::view::ViewError;
 
 use super::{IntervalTimer, LeaderTask, NextStep, POLL_INTERVAL};
-use crate::clock::wall_clock;
 use crate::leader::context::LeaderContext;
 use crate::leader::events::RoundEvents;
 
@@ -29,7 +28,7 @@ impl LeaderTask for CallExpiry {
         if !std::mem::take(&mut self.is_busy) && !self.timer.is_due(POLL_INTERVAL) {
             return Ok(NextStep::Wait);
         }
-        let last = relay::expired(&ctx.store.state().snapshot(), wall_clock(), &self.after, RESULTS_PER_COMMAND)?.pop();
+        let last = relay::expired(&ctx.store.state().snapshot(), ctx.now(), &self.after, RESULTS_PER_COMMAND)?.pop();
         let command = ExpireCalls { after: self.after.clone(), limit: RESULTS_PER_COMMAND };
         if let Some(last) = last
             && matches!(ctx.propose(vec![command.into()]).first(), Some(Ok(_)))

@@ -27,7 +27,7 @@ use types::{StripeId, Timestamp};
 
 use super::repair::order_descriptions;
 use super::{BackgroundTask, IntervalTimer, LeaderTask, NextStep, POLL_INTERVAL, STEP_TIME};
-use crate::clock::wall_clock;
+use crate::clock::system_time;
 use crate::leader::context::LeaderContext;
 use crate::leader::events::{RoundEvents, StripeResult};
 use crate::leader::session::LeaderSession;
@@ -241,7 +241,7 @@ impl Coding {
         let Some(mut columns) = data_columns(&ctx.store.state().snapshot(), plan, retiring, facts)? else {
             return Ok(false);
         };
-        let homes = match stripes::parity_homes(plan, facts, wall_clock().nanos()) {
+        let homes = match stripes::parity_homes(plan, facts, system_time().nanos()) {
             Ok(homes) => homes,
             Err(obstacle) => {
                 self.pass.iter_mut().filter(|_| replacement.is_none()).for_each(|pass| pass.postpone(plan, obstacle));

@@ -27,7 +27,6 @@ use namespace::row::Attributes;
 use namespace::view::ViewError;
 
 use super::{BackgroundTask, LeaderTask, NextStep, STEP_TIME};
-use crate::clock::wall_clock;
 use crate::leader::context::LeaderContext;
 use crate::leader::events::RoundEvents;
 use joins::{RunningJoins, max_running};
@@ -165,7 +164,7 @@ impl Compaction {
             return Some(run);
         }
         let quiet_time = ctx.settings.compaction.compaction_interval.saturating_mul(QUIET_INTERVALS);
-        let is_busy = wall_clock().since(file.ctime) < quiet_time;
+        let is_busy = ctx.now().since(file.ctime) < quiet_time;
         run.truncated_to(file.block_size).filter(|run| !(is_busy && run.is_mostly_remnants()))
     }
 

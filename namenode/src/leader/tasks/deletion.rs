@@ -92,7 +92,12 @@ impl Deletion {
     ) -> Result<NextStep, ViewError> {
         let started = Instant::now();
         let settings = ctx.effective.current();
-        let due = ctx.status.grace.due(settings.removal.delete_grace, time(state)?, BackupsRow::load(state)?, started);
+        let due = ctx.status.grace.due(
+            settings.removal.delete_grace,
+            time(state, ctx.now())?,
+            BackupsRow::load(state)?,
+            started,
+        );
         let orders = &ctx.status.orders;
         while started.elapsed() < STEP_TIME {
             self.pass.after = query::next_volume_with_removals(state, self.pass.after)?;

@@ -6,7 +6,6 @@ use namespace::view::ViewError;
 use types::ByteSize;
 
 use super::{IntervalTimer, LeaderTask, NextStep, POLL_INTERVAL};
-use crate::clock::wall_clock;
 use crate::leader::context::LeaderContext;
 use crate::leader::events::RoundEvents;
 
@@ -27,7 +26,7 @@ impl FeedRetentionTask {
 impl LeaderTask for FeedRetentionTask {
     fn step(&mut self, ctx: &LeaderContext, _: &mut RoundEvents) -> Result<NextStep, ViewError> {
         let is_due = std::mem::take(&mut self.is_busy) || self.timer.is_due(POLL_INTERVAL);
-        if is_due && feed::needs_trimming(&ctx.store.state().snapshot(), self.space, wall_clock())? {
+        if is_due && feed::needs_trimming(&ctx.store.state().snapshot(), self.space, ctx.now())? {
             let results = ctx.propose(vec![TrimFeeds { limit: EVENTS_PER_COMMAND, space: self.space }.into()]);
             self.is_busy = matches!(results.first(), Some(Ok(Reply::Step { more: true })));
         }

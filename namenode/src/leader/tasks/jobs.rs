@@ -17,7 +17,6 @@ use types::{ByteSize, ClusterLevel, JobId, NodeId};
 use super::balance::Balance;
 use super::stripe_scrub::StripeScrub;
 use super::{IntervalTimer, LeaderTask, NextStep, POLL_INTERVAL};
-use crate::clock::wall_clock;
 use crate::datanodes::ScrubStatus;
 use crate::leader::context::LeaderContext;
 use crate::leader::events::RoundEvents;
@@ -102,7 +101,7 @@ impl JobRunner {
             }
             JobPlan::Maintenance { until, .. } => {
                 // The job ends when `repair` returns the datanode to service.
-                let eta = until.since(wall_clock());
+                let eta = until.since(ctx.now());
                 JobOutcome::Running(JobProgress { eta: Some(eta), ..JobProgress::default() })
             }
             JobPlan::Scrub { node, pass } => {

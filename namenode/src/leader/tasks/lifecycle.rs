@@ -10,7 +10,6 @@ use namespace::view::ViewError;
 use tracing::{debug, info, warn};
 
 use super::{BackgroundTask, LeaderTask, NextStep};
-use crate::clock::wall_clock;
 use crate::leader::context::LeaderContext;
 use crate::leader::events::RoundEvents;
 
@@ -77,6 +76,10 @@ impl LeaderTask for Lifecycle {
         Some(BackgroundTask::Lifecycle)
     }
 
+    fn expires_data(&self) -> bool {
+        true
+    }
+
     fn step(&mut self, ctx: &LeaderContext, _: &mut RoundEvents) -> Result<NextStep, ViewError> {
         if let Some(waiting) = self.waiting.take() {
             self.expire(ctx, waiting);
@@ -88,7 +91,7 @@ impl LeaderTask for Lifecycle {
             }
             self.start = Instant::now();
         }
-        let page = self.walk.step(&ctx.store.state().snapshot(), wall_clock())?;
+        let page = self.walk.step(&ctx.store.state().snapshot(), ctx.now())?;
         let Some((bucket, objects)) = page else {
             self.finish(ctx);
             return Ok(NextStep::Wait);

@@ -7,7 +7,6 @@ use namespace::query;
 use namespace::view::ViewError;
 
 use super::{IntervalTimer, LeaderTask, NextStep};
-use crate::clock::wall_clock;
 use crate::leader::context::LeaderContext;
 use crate::leader::events::RoundEvents;
 
@@ -29,7 +28,7 @@ impl LoginExpiry {
 impl LeaderTask for LoginExpiry {
     fn step(&mut self, ctx: &LeaderContext, _: &mut RoundEvents) -> Result<NextStep, ViewError> {
         let is_due = std::mem::take(&mut self.is_busy) || self.timer.is_due(INTERVAL);
-        if is_due && !query::removable_logins(&ctx.store.state().snapshot(), wall_clock(), 1)?.is_empty() {
+        if is_due && !query::removable_logins(&ctx.store.state().snapshot(), ctx.now(), 1)?.is_empty() {
             let results = ctx.propose(vec![ExpireLogins { limit: LOGINS_PER_COMMAND }.into()]);
             self.is_busy = matches!(results.first(), Some(Ok(Reply::Step { more: true })));
         }

@@ -58,6 +58,11 @@ pub(super) trait LeaderTask {
         false
     }
 
+    /// Returns whether the task removes users' data because of its age. It then runs only while the clock is confirmed.
+    fn expires_data(&self) -> bool {
+        false
+    }
+
     /// Does a bounded part of the work. An error means that the state cannot be read, and ends the namenode.
     fn step(&mut self, ctx: &LeaderContext, events: &mut RoundEvents) -> Result<NextStep, ViewError>;
 }

@@ -8,7 +8,6 @@ use tracing::{debug, info};
 use types::{InodeId, SessionId};
 
 use super::{IntervalTimer, LeaderTask, NextStep, POLL_INTERVAL};
-use crate::clock::wall_clock;
 use crate::leader::context::LeaderContext;
 use crate::leader::events::RoundEvents;
 
@@ -81,7 +80,7 @@ fn expire_sessions(ctx: &LeaderContext) -> Result<(), ViewError> {
 /// Recovers the leases that are past their hard limit. Unlinked files are released with their session instead.
 fn recover_leases(ctx: &LeaderContext, mut leases: Vec<(SessionId, InodeId)>) {
     leases.truncate(BATCH_SIZE);
-    let soft_limit = wall_clock();
+    let soft_limit = ctx.now();
     let recover_lease = |(session, inode)| {
         Command::RecoverLease(RecoverLease {
             place: PathRef { base: inode, path: Vec::new() },

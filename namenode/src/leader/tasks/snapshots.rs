@@ -9,7 +9,6 @@ use tracing::{debug, warn};
 use types::InodeId;
 
 use super::{BackgroundTask, IntervalTimer, LeaderTask, NextStep, POLL_INTERVAL};
-use crate::clock::wall_clock;
 use crate::leader::context::LeaderContext;
 use crate::leader::events::RoundEvents;
 
@@ -35,10 +34,14 @@ impl LeaderTask for SnapshotSchedules {
         Some(BackgroundTask::Snapshots)
     }
 
+    fn expires_data(&self) -> bool {
+        true
+    }
+
     fn step(&mut self, ctx: &LeaderContext, _: &mut RoundEvents) -> Result<NextStep, ViewError> {
         let mut runs = std::mem::take(&mut self.waiting);
         if self.poll.is_due(POLL_INTERVAL) {
-            runs = query::due_snapshots(&ctx.store.state().snapshot(), wall_clock())?
+            runs = query::due_snapshots(&ctx.store.state().snapshot(), ctx.now())?
                 .into_iter()
                 .map(|(directory, every_nanos)| RunSnapshotSchedule { directory, every_nanos })
                 .collect();

@@ -6,7 +6,6 @@ use tracing::{debug, error, info};
 use types::token::Secret;
 
 use super::{IntervalTimer, LeaderTask, NextStep, POLL_INTERVAL};
-use crate::clock::wall_clock;
 use crate::leader::context::LeaderContext;
 use crate::leader::events::RoundEvents;
 use crate::tokens;
@@ -22,7 +21,7 @@ impl LeaderTask for TokenKeys {
 
     fn step(&mut self, ctx: &LeaderContext, _: &mut RoundEvents) -> Result<NextStep, ViewError> {
         if self.poll.is_due(POLL_INTERVAL)
-            && let Some(rotation) = ctx.datanodes.tokens.due(wall_clock())
+            && let Some(rotation) = ctx.datanodes.tokens.due(ctx.now())
         {
             rotate_key(ctx, rotation);
         }

@@ -5,7 +5,6 @@ use namespace::view::ViewError;
 use namespace::{AccessContext, QueryError, SOFT_DELETED_UID, query};
 
 use super::{BackgroundTask, IntervalTimer, LeaderTask, NextStep, POLL_INTERVAL};
-use crate::clock::wall_clock;
 use crate::leader::context::LeaderContext;
 use crate::leader::events::RoundEvents;
 use crate::leader::grace::time;
@@ -26,9 +25,13 @@ impl LeaderTask for TrashExpiry {
         Some(BackgroundTask::Trash)
     }
 
+    fn expires_data(&self) -> bool {
+        true
+    }
+
     fn step(&mut self, ctx: &LeaderContext, _: &mut RoundEvents) -> Result<NextStep, ViewError> {
         if self.poll.is_due(POLL_INTERVAL) {
-            self.pending |= query::trash_is_due(&ctx.store.state().snapshot(), wall_clock())?;
+            self.pending |= query::trash_is_due(&ctx.store.state().snapshot(), ctx.now())?;
             purge_soft_deleted(ctx)?;
         }
         self.pending = self.pending && remove_expired_items(ctx);
@@ -48,7 +51,7 @@ fn remove_expired_items(ctx: &LeaderContext) -> bool {
 /// Purges soft-deleted files for which the current grace period has elapsed, although it was longer at their removal.
 fn purge_soft_deleted(ctx: &LeaderContext) -> Result<(), ViewError> {
     let grace = ctx.effective.current().removal.delete_grace;
-    let time = time(&ctx.store.state().snapshot())?;
+    let time = time(&ctx.store.state().snapshot(), ctx.now())?;
     // Items are listed in order of removal.
     let purge_commands = |limit| -> Result<Vec<Command>, ViewError> {
         let items = match query::trash(

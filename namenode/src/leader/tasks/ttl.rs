@@ -10,7 +10,6 @@ use namespace::view::ViewError;
 use tracing::{debug, info};
 
 use super::{BackgroundTask, LeaderTask, NextStep};
-use crate::clock::wall_clock;
 use crate::leader::context::LeaderContext;
 use crate::leader::events::RoundEvents;
 
@@ -47,6 +46,10 @@ impl LeaderTask for TtlExpiry {
     }
 
     /// Examines the next page of entries, and removes the expired ones.
+    fn expires_data(&self) -> bool {
+        true
+    }
+
     fn step(&mut self, ctx: &LeaderContext, _: &mut RoundEvents) -> Result<NextStep, ViewError> {
         if let Some(removal) = self.blocked_removal.take() {
             self.blocked_removal = propose_removal(ctx, removal);
@@ -57,7 +60,7 @@ impl LeaderTask for TtlExpiry {
             self.current_walk = Some(RunningWalk { started: now, walk: TtlWalk::default(), removed: 0 });
         }
         let Some(current_walk) = &mut self.current_walk else { return Ok(NextStep::Wait) };
-        let step = current_walk.walk.step(&ctx.store.state().snapshot(), wall_clock(), PAGE)?;
+        let step = current_walk.walk.step(&ctx.store.state().snapshot(), ctx.now(), PAGE)?;
         if !step.expired.is_empty() {
             current_walk.removed += step.expired.len();
             ctx.status.counters.record_done(BackgroundTask::Ttl, step.expired.len());

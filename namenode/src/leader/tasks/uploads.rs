@@ -10,7 +10,6 @@ use tracing::{debug, info};
 use types::Timestamp;
 
 use super::{BackgroundTask, LeaderTask, NextStep, POLL_INTERVAL};
-use crate::clock::wall_clock;
 use crate::leader::context::LeaderContext;
 use crate::leader::events::RoundEvents;
 
@@ -41,6 +40,10 @@ impl LeaderTask for UploadExpiry {
     }
 
     /// Examines the next page of uploads, and aborts the abandoned ones.
+    fn expires_data(&self) -> bool {
+        true
+    }
+
     fn step(&mut self, ctx: &LeaderContext, _: &mut RoundEvents) -> Result<NextStep, ViewError> {
         let now = Instant::now();
         if now < self.next_scan_at {
@@ -48,7 +51,7 @@ impl LeaderTask for UploadExpiry {
         }
         let expiry = ctx.settings.removal.upload_expiry;
         let age = u64::try_from(expiry.as_nanos()).unwrap_or(u64::MAX);
-        let cutoff = Timestamp::from_nanos(wall_clock().nanos().saturating_sub(age));
+        let cutoff = Timestamp::from_nanos(ctx.now().nanos().saturating_sub(age));
         let state = ctx.store.state();
         let (uploads, next_cursor) = query::abandoned_uploads(&state.snapshot(), self.cursor.as_ref(), cutoff, PAGE)?;
         drop(state);

@@ -10,12 +10,11 @@ use tracing::warn;
 
 use super::users::AuthenticatedUser;
 use super::{AccessControl, Requester};
-use crate::clock::wall_clock;
 use crate::rpc::access::users::UserKey;
 
 impl AccessControl {
     fn identity(&self, key: &PublicKey) -> Result<ResolvedIdentity, ViewError> {
-        query::identity(&*self.store, key, wall_clock())
+        query::identity(&*self.store, key, self.wall_clock.now())
     }
 
     fn is_cluster_key(&self, key: tls::PublicKey) -> bool {

@@ -24,7 +24,6 @@ use super::decode::DecodedOp;
 use super::{ClientStream, PendingOperation, StreamCompletion, StreamEnd, TaggedQuery};
 use crate::clients::locks::{self, LockWait, LockWaitOutcome};
 use crate::clients::watches::MAX_WATCHES_PER_STREAM;
-use crate::clock::wall_clock;
 use crate::datanodes::{NotEnoughDatanodes, PlacementRequest};
 use crate::leader::LeaderEvent;
 use crate::queries::ClientQuery;
@@ -255,7 +254,7 @@ impl ClientStream {
             DecodedOp::Query(query) => return self.dispatch_query(tag, query, principal, batch),
             DecodedOp::Request(request) => request,
         };
-        let time = wall_clock();
+        let time = self.service.now();
         match request {
             ClientRequest::Unwatch(inode) => {
                 self.service.clients.watches.unwatch(self.stream_id, inode);
@@ -417,7 +416,7 @@ impl ClientStream {
         let origin = Some(CommandOrigin { session, sequence: Sequence::new(0) });
         let principal = Some(principal);
         let request = Request {
-            time: wall_clock(),
+            time: self.service.now(),
             origin,
             command: locks::command(inode, lock),
             principal,

@@ -12,7 +12,6 @@ use tonic::Status;
 use types::count;
 
 use super::{begin_change, conflict, find, require_keys};
-use crate::clock::wall_clock;
 use crate::rpc::{ServiceContext, jobs};
 
 pub(in crate::rpc) async fn count_uses(
@@ -34,7 +33,7 @@ async fn scan_uses(service: &Arc<ServiceContext>, key: KeyId) -> Result<(KeyUses
         let state = service.state.store.state();
         let snapshot = state.snapshot();
         let revision = NamedKeyRow::load(&snapshot, key)?.revision();
-        query::key_uses(&snapshot, key, wall_clock()).map(|uses| (uses, revision))
+        query::key_uses(&snapshot, key, service.now()).map(|uses| (uses, revision))
     };
     service.read(scan).await
 }

@@ -11,7 +11,6 @@ use tokio::sync::mpsc;
 use tonic::Status;
 use types::{BlockId, InodeId};
 
-use crate::clock::wall_clock;
 use crate::rpc::ServiceContext;
 use crate::rpc::streaming::{PROGRESS_INTERVAL, query_status, require_leader, send};
 
@@ -75,7 +74,7 @@ impl<'a> ProgressReporter<'a> {
         let state = guard.snapshot();
         for piece in &run.pieces {
             let bytes = piece.length.get() + self.shared.remove(&piece.block).unwrap_or(0);
-            let total = match query::old_copy_holder(&state, run.inode, piece.block, wall_clock())
+            let total = match query::old_copy_holder(&state, run.inode, piece.block, self.service.now())
                 .map_err(query_status)?
             {
                 OldCopyHolder::File if self.shared.len() < MAX_SHARED => self.shared.entry(piece.block).or_default(),

@@ -62,7 +62,8 @@ pub(super) async fn handle(
         return Ok(refusal(service, Kind::RateLimited, "too many attempts to sign in; try again later".to_owned()));
     }
     let login = login.map(|terms| login_terms(service, &requester, terms)).transpose()?;
-    let token = match service.sign_on.providers.verify(&token, nonce.as_deref(), SystemTime::now()).await {
+    let now = SystemTime::UNIX_EPOCH + service.now().since(Timestamp::EPOCH);
+    let token = match service.sign_on.providers.verify(&token, nonce.as_deref(), now).await {
         Ok(token) => token,
         Err(error) => {
             audit(service, from, error.to_string(), None).await;

@@ -24,7 +24,7 @@ use super::{
     ChangeCallback, ChangeFailure, EntryRequests, Leadership, Outbox, ProposalCallback, RaftError, RaftInput,
     RaftMemberConfig, ReadCallback,
 };
-use crate::clock::{boot_time, wall_clock};
+use crate::clock::{ClockStanding, WallClock, boot_time, system_time};
 use crate::member::progress::RaftProgress;
 use crate::member::quarantine::Quarantine;
 use crate::member::roster::Roster;
@@ -49,6 +49,7 @@ pub(super) struct DriverChannels {
     pub(super) roster: Arc<Roster>,
     pub(super) disk: Arc<DiskActivity>,
     pub(super) quarantine: Quarantine,
+    pub(super) wall_clock: Arc<WallClock>,
     pub(super) metrics: Arc<NamenodeMetrics>,
 }
 
@@ -95,7 +96,7 @@ impl RaftDriver {
             truncate_entries: config.truncate_entries,
             log_keep: config.log_keep,
             // The node id distinguishes the seeds of members that start at the same time.
-            seed: wall_clock().nanos() ^ config.node << 48,
+            seed: system_time().nanos() ^ config.node << 48,
         };
         let core = Core::new(settings, Duration::ZERO, applied, log, exports)?;
         let cluster = config.cluster;
@@ -240,7 +241,7 @@ impl RaftDriver {
         // A new cluster has no older nodes to wait for.
         let commands: Vec<Command> =
             vec![Format { cluster, owner: Some(owner) }.into(), SetLevel { level: ClusterLevel::HIGHEST }.into()];
-        let time = wall_clock();
+        let time = self.channels.wall_clock.now();
         let requests = commands.into_iter().map(|command| Request {
             time,
             origin: None,
@@ -325,7 +326,9 @@ impl RaftDriver {
     }
 
     fn publish_leadership(&self) {
-        let current = self.core.leadership();
+        let mut current = self.core.leadership();
+        // Its first command would put a wrong time into the state.
+        current.serving &= self.channels.wall_clock.standing() != ClockStanding::Starting;
         self.channels.leadership.send_if_modified(|published| {
             let has_changed = *published != current;
             if published.leader != current.leader {

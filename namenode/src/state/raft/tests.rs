@@ -6,7 +6,7 @@ use namespace::row::NodeRow;
 use types::ByteSize;
 
 use super::*;
-use crate::clock::wall_clock;
+use crate::clock::system_time;
 use crate::member::roster::LocalMember;
 
 struct NoopObserver;
@@ -39,7 +39,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn request(command: Command) -> Request {
     Request {
-        time: wall_clock(),
+        time: system_time(),
         origin: None,
         command,
         principal: None,
@@ -97,6 +97,7 @@ impl RaftFixture {
             stall_timeouts,
             roster,
             quarantine,
+            wall_clock: Arc::default(),
             metrics: Arc::default(),
         };
         let member_dir = MemberDirectory::new(dir);

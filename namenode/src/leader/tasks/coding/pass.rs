@@ -12,7 +12,7 @@ use namespace::view::{View, ViewError};
 use types::BlockId;
 use types::storage_class::{ClassId, ErasureCode};
 
-use crate::clock::wall_clock;
+use crate::clock::system_time;
 use crate::leader::stripe_status::Obstacles;
 
 /// The number of blocks read per step.
@@ -111,7 +111,7 @@ impl CodingPass {
             |_: &(ClassId, Duration, u8), window: &mut Window| self.is_complete || window.candidates.len() >= WINDOW;
         for (key, Window { goal, code, candidates }) in self.windows.extract_if(.., is_ready).collect::<Vec<_>>() {
             let Ok(code) = code else { continue };
-            let (planned, mut ungrouped) = stripes::group(candidates, (goal, code), facts, wall_clock().nanos());
+            let (planned, mut ungrouped) = stripes::group(candidates, (goal, code), facts, system_time().nanos());
             plans.extend(planned);
             let carried = if self.is_complete { 0 } else { ungrouped.len().min(MAX_CARRIED) };
             for candidate in ungrouped.split_off(carried) {

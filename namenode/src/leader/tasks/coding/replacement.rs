@@ -10,7 +10,7 @@ use namespace::stripes::{self, StripePlan};
 use namespace::view::{View, ViewError};
 use types::{BlockId, StripeId};
 
-use crate::clock::wall_clock;
+use crate::clock::system_time;
 use crate::leader::context::LeaderContext;
 use crate::leader::events::RoundEvents;
 use crate::leader::successions::Succession;
@@ -42,7 +42,7 @@ pub(super) enum ReplacementState {
 /// Returns the next batch of retiring stripes, if one is due. An operator who reclaims space does not wait for a full batch.
 pub(super) fn take_offers(ctx: &LeaderContext) -> Vec<StripeId> {
     let interval = ctx.settings.coding.coding_interval;
-    let is_awaited = ctx.status.grace.reclaimed().is_some_and(|request| wall_clock().since(request) < interval);
+    let is_awaited = ctx.status.grace.reclaimed().is_some_and(|request| ctx.now().since(request) < interval);
     ctx.status.successions.take(BATCH, if is_awaited { Duration::ZERO } else { interval })
 }
 
@@ -61,7 +61,7 @@ impl Replacement {
                 None => ctx.status.successions.forget(id),
             }
         }
-        let plans = stripes::successors(&stripes, facts, wall_clock().nanos());
+        let plans = stripes::successors(&stripes, facts, system_time().nanos());
         let covered: Arc<BTreeSet<BlockId>> = Arc::new(plans.iter().flat_map(|plan| plan.members.concat()).collect());
         let mut retiring = Vec::new();
         for stripe in &stripes {
