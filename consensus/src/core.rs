@@ -155,6 +155,8 @@ pub struct Core<P, R> {
     last_urgent: u64,
     /// The index of the last membership change that was output to be applied.
     last_change: u64,
+    /// The commit index beyond which this leader has entries, and the time since which that holds.
+    uncommitted_since: Option<(u64, Duration)>,
     /// Whether a write to the disk is hanging.
     stalled: bool,
     active_transfer: Option<LeadershipTransfer>,
@@ -230,6 +232,7 @@ impl<P, R> Core<P, R> {
             format_proposed: 0,
             last_urgent: 0,
             last_change: 0,
+            uncommitted_since: None,
             stalled: false,
             active_transfer: None,
             outputs: Vec::new(),
@@ -266,6 +269,14 @@ impl<P, R> Core<P, R> {
         self.begin_reads();
         self.handle_readies();
         self.update_commit_broadcast();
+        self.watch_commits();
+    }
+
+    fn watch_commits(&mut self) {
+        let log = &self.node.raft.raft_log;
+        let is_waiting = self.is_leader() && log.last_index() > log.committed;
+        let unchanged = self.uncommitted_since.filter(|(committed, _)| *committed == log.committed);
+        self.uncommitted_since = is_waiting.then(|| unchanged.unwrap_or((log.committed, self.now)));
     }
 
     fn handle_readies(&mut self) {
@@ -484,6 +495,7 @@ impl<P, R> Core<P, R> {
             last: raft.raft_log.last_index(),
             matched: matched_indexes,
             group: self.node.store().group().clone(),
+            commit_wait: self.uncommitted_since.map_or(Duration::ZERO, |(_, since)| self.now - since),
         }
     }
 

@@ -93,4 +93,6 @@ pub struct Status {
     pub matched: Vec<(u64, u64)>,
     /// The group as of the last entry that was output to be applied.
     pub group: Group,
+    /// The time for which this member has led with uncommitted entries, and without committing any.
+    pub commit_wait: std::time::Duration,
 }

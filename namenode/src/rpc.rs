@@ -27,6 +27,7 @@ pub(crate) mod parts;
 mod peer;
 mod peers;
 mod policies;
+mod ranking;
 mod reencryption;
 mod refusals;
 mod sessions;
@@ -183,6 +184,7 @@ pub(crate) async fn serve(
     service.lifetime.tasks.spawn(named_keys::run(service.clone()));
     let scrub = scrub::run(service.state.store.clone(), service.lifetime.tasks.clone());
     service.lifetime.tasks.spawn(stop.clone().run_until_cancelled_owned(scrub));
+    service.lifetime.tasks.spawn(stop.clone().run_until_cancelled_owned(ranking::run(service.clone())));
     let admin = AdminServer::new(admin::AdminService(service)).max_encoding_message_size(limit);
     Server::builder()
         .initial_stream_window_size(STREAM_WINDOW)

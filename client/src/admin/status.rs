@@ -68,6 +68,16 @@ pub(crate) struct DetailedStatus {
     pub(crate) member: MemberStatus,
     pub(crate) stripes: Option<StripeSummary>,
     pub(crate) protection: ProtectionSummary,
+    pub(crate) condition: MemberCondition,
+}
+
+/// The defects that a namenode reports about itself.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct MemberCondition {
+    pub(crate) state_damage: Option<String>,
+    pub(crate) has_disputed_clock: bool,
+    /// The time for which it has led without committing the entries that wait.
+    pub(crate) commit_wait: Duration,
 }
 
 /// The details of safe mode, in which an operator has made the cluster read-only.
@@ -255,7 +265,12 @@ pub(crate) fn disk_id(bytes: &[u8]) -> Result<DiskId, Fault> {
 pub(crate) fn detailed(mut wire: v1::StatusReply) -> Result<DetailedStatus, Fault> {
     let stripes = wire.redundancy.as_mut().and_then(|redundancy| redundancy.stripes.take()).map(stripes::summary);
     let protection = wire.redundancy.as_ref().map(protection::read).unwrap_or_default();
-    Ok(DetailedStatus { member: status(wire)?, stripes, protection })
+    let condition = MemberCondition {
+        state_damage: Some(std::mem::take(&mut wire.state_damage)).filter(|damage| !damage.is_empty()),
+        has_disputed_clock: wire.has_disputed_clock,
+        commit_wait: Duration::from_millis(wire.commit_wait_ms),
+    };
+    Ok(DetailedStatus { member: status(wire)?, stripes, protection, condition })
 }
 
 pub(crate) fn status(wire: v1::StatusReply) -> Result<MemberStatus, Fault> {

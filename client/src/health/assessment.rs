@@ -22,6 +22,7 @@ use crate::admin::report::DetailedReport;
 use crate::admin::report::{Absence, Duplicate};
 use crate::admin::sign_on::SignOnStatus;
 use crate::admin::space::RemovedSpace;
+use crate::admin::status::MemberCondition;
 use crate::admin::stripes::StripeSummary;
 use crate::admin::volumes::VolumeDetails;
 use crate::admin::writable::Writable;
@@ -87,6 +88,7 @@ pub struct Assessment {
     /// The source of the namenode addresses.
     pub origin: AddressOrigin,
     pub(super) protection: ProtectionSummary,
+    pub(super) conditions: BTreeMap<NodeId, MemberCondition>,
     /// The index in `volumes` of each storage id.
     pub(super) volume_positions: BTreeMap<StorageId, usize>,
     pub(super) absences: BTreeMap<NodeId, Absence>,
@@ -125,6 +127,7 @@ impl From<Facts> for Assessment {
             subscriptions: None,
             origin: AddressOrigin::default(),
             protection: ProtectionSummary::default(),
+            conditions: BTreeMap::new(),
             volume_positions: BTreeMap::new(),
             absences: BTreeMap::new(),
             tasks: Vec::new(),

@@ -137,6 +137,10 @@ pub enum Cause {
     LateNotifications,
     /// Notifications have exceeded the retention, or were discarded by a restore.
     LostNotifications,
+    /// A namenode has found damage in its copy of the metadata.
+    DamagedState,
+    /// The leader commits nothing, although changes wait.
+    StalledLog,
 }
 
 impl Cause {
@@ -204,6 +208,8 @@ impl Cause {
             Self::FailedNotifications => "failed notifications",
             Self::LateNotifications => "late notifications",
             Self::LostNotifications => "lost notifications",
+            Self::DamagedState => "damaged state",
+            Self::StalledLog => "stalled log",
         }
     }
 }

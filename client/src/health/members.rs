@@ -24,9 +24,11 @@ impl Assessment {
     pub(super) async fn ask_namenodes(config: &Config) -> Self {
         let replies = Admin::unconnected(config).status_of_all_members().await;
         let mut summaries = BTreeMap::new();
+        let mut conditions = BTreeMap::new();
         let namenodes = replies.into_iter().map(|(address, status)| {
             let status = status.map_err(|error| error.without_subject());
-            let status = status.map(|DetailedStatus { member, stripes, protection }| {
+            let status = status.map(|DetailedStatus { member, stripes, protection, condition }| {
+                conditions.insert(member.node, condition);
                 summaries.insert(member.node, (stripes, protection));
                 member
             });
@@ -35,13 +37,13 @@ impl Assessment {
         let mut facts =
             Facts { namenodes: namenodes.collect(), datanodes: Err("not asked".to_owned()), replication: None };
         // An unresponsive address may not belong to a member at all; the leader's member list decides.
-        let Some(leader) = facts.leader() else { return facts.into() };
+        let Some(leader) = facts.leader() else { return Self { conditions, ..facts.into() } };
         let (stripes, protection) = summaries.remove(&leader.node).unwrap_or_default();
         let members: Vec<String> = leader.members.iter().map(|member| member.address.clone()).collect();
         let is_member = |namenode: &Answer| namenode.status.is_ok() || members.contains(&namenode.address);
         let (namenodes, non_members) = std::mem::take(&mut facts.namenodes).into_iter().partition(is_member);
         facts.namenodes = namenodes;
-        Self { strangers: non_members, stripes, protection, ..facts.into() }
+        Self { strangers: non_members, stripes, protection, conditions, ..facts.into() }
     }
 }
 

@@ -63,6 +63,13 @@ impl ProgramVersion {
     }
 }
 
+/// The reasons why a member should not lead. The order of the fields is the ranking of members: a smaller value is better.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub(crate) struct MemberDefects {
+    pub(crate) has_damaged_state: bool,
+    pub(crate) has_disputed_clock: bool,
+}
+
 /// The reason for refusing the connection of a member.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum PeerRefusal {
@@ -101,6 +108,7 @@ struct MemberContact {
     address: Option<NodeAddress>,
     persisted: u64,
     program: ProgramVersion,
+    defects: MemberDefects,
     /// The reason and time of its stop, if it announced one or was refused permanently.
     stop: Option<(String, Instant)>,
 }
@@ -207,6 +215,23 @@ impl Roster {
         contact.persisted = persisted;
         contact.stop = None;
         Ok(())
+    }
+
+    pub(crate) fn record_defects(&self, node: u64, defects: MemberDefects) {
+        if let Some(contact) = self.table().contacts.get_mut(&node) {
+            contact.defects = defects;
+        }
+    }
+
+    /// Returns the other voters that have sent something recently, the best first.
+    pub(crate) fn ranking(&self, now: Instant) -> Vec<(MemberDefects, u64)> {
+        let table = self.table();
+        let is_recent =
+            |contact: &MemberContact| contact.last_seen.is_some_and(|last_seen| now - last_seen < CONTACT_TIMEOUT);
+        let voters = table.contacts.iter().filter(|(node, contact)| table.group.votes(**node) && is_recent(contact));
+        let mut ranking: Vec<_> = voters.map(|(node, contact)| (contact.defects, *node)).collect();
+        ranking.sort_unstable();
+        ranking
     }
 
     /// Records why a member stops. The record is cleared when the member is admitted again.

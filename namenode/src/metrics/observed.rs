@@ -38,6 +38,9 @@ struct MemberGauges {
     persisted: Gauge,
     last_index: Gauge,
     stalled: Gauge,
+    state_damaged: Gauge,
+    clock_disputed: Gauge,
+    commit_wait: Gauge<f64, std::sync::atomic::AtomicU64>,
     safe_mode: Gauge,
     dir_capacity: Gauge,
     dir_free: Gauge,
@@ -88,6 +91,15 @@ impl ObservedGauges {
         );
         registry.register("last_index", "The last log index", self.member.last_index.clone());
         registry.register("stalled", "1 if a write to the disk is stalled", self.member.stalled.clone());
+        registry.register(
+            "state_damaged",
+            "1 if a scan has found damage in the state",
+            self.member.state_damaged.clone(),
+        );
+        let help = "1 if half of the nodes or more differ from this member's clock by more than a minute";
+        registry.register("clock_disputed", help, self.member.clock_disputed.clone());
+        let help = "Time for which log entries have waited without any being committed (leader)";
+        registry.register("commit_wait_seconds", help, self.member.commit_wait.clone());
         registry.register("safe_mode", "1 if the cluster is in safe mode", self.member.safe_mode.clone());
         let help = "Size of the file system that holds the log and the state";
         registry.register("dir_capacity_bytes", help, self.member.dir_capacity.clone());
@@ -155,6 +167,9 @@ impl ObservedGauges {
         self.member.persisted.set(gauge(persisted));
         self.member.last_index.set(gauge(status.last_index));
         self.member.stalled.set(i64::from(status.stalled));
+        self.member.state_damaged.set(i64::from(!status.state_damage.is_empty()));
+        self.member.clock_disputed.set(i64::from(status.has_disputed_clock));
+        self.member.commit_wait.set(status.commit_wait_ms as f64 / 1000.0);
         self.member.safe_mode.set(i64::from(status.safe_mode.is_some()));
         self.contents.files.set(gauge(status.files));
         self.contents.directories.set(gauge(status.directories));

@@ -487,7 +487,8 @@ impl AdminService {
         if node != 0 && service.member.roster.group().member(node).is_none() {
             return Err(Status::invalid_argument(format!("namenode {node} is not a member")));
         }
-        match service.state.raft.hand_over((node != 0).then_some(node), TRANSFER_TIMEOUT).await {
+        let target = super::ranking::transfer_target(service, (node != 0).then_some(node))?;
+        match service.state.raft.hand_over(target, TRANSFER_TIMEOUT).await {
             Some(successor) => Ok(v1::RaftTransferReply { term: successor.term, leader: successor.leader }),
             None => Err(Status::unavailable("no other member took over; is one running and up to date?")),
         }

@@ -16,7 +16,7 @@ use types::{ClusterLevel, DiskId};
 
 use super::{CONNECTION_WINDOW, STREAM_WINDOW, ServiceContext};
 use crate::clock::{ClockSource, system_time};
-use crate::member::roster::{PeerHello, PeerRefusal, ProgramVersion};
+use crate::member::roster::{MemberDefects, PeerHello, PeerRefusal, ProgramVersion};
 use crate::rpc::hello::hello;
 use crate::state::raft::{NewPeerQueues, PeerQueue};
 
@@ -172,6 +172,7 @@ impl PeerSender {
 
 /// Returns an empty batch for `node`. The first batch of a stream identifies the sender.
 fn empty_batch(service: &ServiceContext, node: u64, is_first: bool) -> v1::RaftBatch {
+    let MemberDefects { has_damaged_state, has_disputed_clock } = super::ranking::own_defects(service);
     v1::RaftBatch {
         cluster: if is_first { service.member.config.cluster.as_bytes().to_vec() } else { Vec::new() },
         from: service.member.config.settings.member.node,
@@ -181,6 +182,8 @@ fn empty_batch(service: &ServiceContext, node: u64, is_first: bool) -> v1::RaftB
         hello: is_first.then(|| hello(service, node)),
         stop_reason: String::new(),
         clock: system_time().nanos(),
+        has_damaged_state,
+        has_disputed_clock,
     }
 }
 
@@ -278,6 +281,8 @@ impl RaftService {
             // Check every batch, because the member may have been removed since the last one.
             self.admit(from)?;
             self.0.datanodes.wall_clock.record(ClockSource::Member(from.from), batch.clock);
+            let v1::RaftBatch { has_damaged_state, has_disputed_clock, .. } = batch;
+            self.0.member.roster.record_defects(from.from, MemberDefects { has_damaged_state, has_disputed_clock });
             if !batch.stop_reason.is_empty() {
                 info!(node = from.from, reason = batch.stop_reason, "member is stopping");
                 self.0.member.roster.record_stop(from.from, &batch.stop_reason, Instant::now());

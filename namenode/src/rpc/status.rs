@@ -67,6 +67,9 @@ pub(crate) async fn status(service: &ServiceContext) -> Result<v1::StatusReply, 
         stalled: service.state.raft.stalled(),
         safe_mode: totals.safe_mode,
         highest_level: ClusterLevel::HIGHEST.get(),
+        state_damage: service.state.store.damage().unwrap_or_default(),
+        has_disputed_clock: super::ranking::own_defects(service).has_disputed_clock,
+        commit_wait_ms: u64::try_from(raft.commit_wait.as_millis()).unwrap_or(u64::MAX),
     })
 }
 

@@ -29,6 +29,8 @@ impl Assessment {
         let mut skews: Vec<i64> = clocks.iter().map(|(_, skew, _)| *skew).collect();
         skews.sort_unstable();
         let Some(median) = skews.get(skews.len() / 2) else { return };
+        let leader = self.facts.leader().and_then(|leader| self.conditions.get(&leader.node));
+        let is_leader_disputed = leader.is_some_and(|leader| leader.has_disputed_clock);
         for (index, (node, skew, uncertainty)) in clocks.iter().enumerate() {
             let offset = Duration::from_nanos(skew.abs_diff(*median));
             if offset > MAX_SKEW + *uncertainty {
@@ -42,8 +44,11 @@ impl Assessment {
                 );
                 if index < namenodes {
                     finding.explains.push(
-                        "if it becomes the leader, file times jump and data expires too early or too late".to_owned(),
+                        "if it becomes the leader, file times jump; beyond a minute, it does not use its clock and hands over".to_owned(),
                     );
+                }
+                if is_leader_disputed {
+                    finding.explains.push("the clock of the leader has no majority, so no data expires".to_owned());
                 }
                 findings.push(finding);
             }

@@ -1,13 +1,17 @@
 //! Findings about lost or unhealthy namenodes, and about configured addresses without a namenode.
 
+use std::time::Duration;
+
 use types::count;
 
-use super::{Assessment, Cause, CommandKind, HealthFinding, MIN_FREE_PERCENT};
-use crate::admin::status::MemberStatus;
+use super::{Assessment, Cause, CommandKind, HealthFinding, MIN_FREE_PERCENT, seconds};
+use crate::admin::status::{Member, MemberStatus};
 use crate::health::{AddressOrigin, Answer};
 
 /// The number of log entries by which a member may lag before it is reported.
 const MAX_LAG: u64 = 10_000;
+/// The time without a commit after which the log counts as stalled. Proposals time out then.
+const MAX_COMMIT_WAIT: Duration = Duration::from_secs(10);
 
 impl Assessment {
     pub(super) fn check_namenodes(&self, findings: &mut Vec<HealthFinding>) {
@@ -52,6 +56,42 @@ impl Assessment {
             }
         }
         findings.extend(self.members().filter_map(|(address, member)| self.raft_problem(address, member)));
+        for (address, member) in self.members() {
+            let Some(condition) = self.conditions.get(&member.node) else { continue };
+            findings.extend(
+                condition.state_damage.iter().map(|damage| self.damaged_state_finding(address, member, damage)),
+            );
+            if condition.commit_wait >= MAX_COMMIT_WAIT {
+                let description = format!(
+                    "the leader has committed nothing for {}, although changes wait",
+                    seconds(condition.commit_wait)
+                );
+                let remedy = "check the disks of the other namenodes, and the network to them; if they are fine, restart the leader";
+                let finding = HealthFinding::unavailable(Cause::StalledLog, description, remedy);
+                findings.push(finding.caused_by(&[Cause::StalledNamenode, Cause::IsolatedNamenode]));
+            }
+        }
+    }
+
+    fn damaged_state_finding(&self, address: &str, member: &MemberStatus, damage: &str) -> HealthFinding {
+        let node = member.node.get();
+        let description = format!("the state of namenode {node} ({address}) is damaged: {damage}");
+        let is_intact =
+            |other: &&Member| self.conditions.get(&other.node).is_none_or(|condition| condition.state_damage.is_none());
+        let finding = match member.members.iter().find(is_intact) {
+            Some(seed) => {
+                let remedy = "check its disk, and replace it: make a namenode with a new directory, do what that command prints, \
+                              and remove the old one";
+                with_replacement(HealthFinding::degraded(Cause::DamagedState, description, remedy), node, &seed.address)
+            }
+            None => {
+                let remedy = "no namenode has an intact state: copy out the files that are newer than your last backup, stop the \
+                              namenodes, move the directory of one away, and restore BACKUP with its configuration FILE";
+                HealthFinding::degraded(Cause::DamagedState, description, remedy)
+                    .with_command_kind(CommandKind::Node, "ashlar restore -c FILE BACKUP")
+            }
+        };
+        finding.with_consequence("it makes no backups, and stops when it reads the damaged part")
     }
 
     fn no_majority_finding(&self, responding_count: usize) -> HealthFinding {
@@ -148,14 +188,7 @@ impl Assessment {
         };
         let remedy = "start it again; if its directory is lost or quarantined, replace it: make a namenode with a new \
                        directory, do what that command prints, and remove the old one";
-        let is_local =
-            seed.starts_with("localhost:") || seed.parse().is_ok_and(|seed: tls::NodeAddress| seed.is_loopback());
-        HealthFinding::degraded(Cause::LostNamenode, description, remedy)
-            .with_command_kind(
-                CommandKind::Join,
-                format!("ashlar init NEWDIR --join {seed}{}", if is_local { "" } else { " --listen HOST:PORT" }),
-            )
-            .with_command(format!("ashlar admin raft remove {node}"))
+        with_replacement(HealthFinding::degraded(Cause::LostNamenode, description, remedy), node, &seed)
     }
 
     /// Reports configured addresses that belong to no member.
@@ -180,4 +213,16 @@ impl Assessment {
             .push("clients with these addresses find the cluster only while the other ones answer".to_owned());
         findings.push(finding);
     }
+}
+
+/// Adds the commands that replace a namenode. `seed` is the address of another member.
+fn with_replacement(finding: HealthFinding, node: u64, seed: &str) -> HealthFinding {
+    let is_local =
+        seed.starts_with("localhost:") || seed.parse().is_ok_and(|seed: tls::NodeAddress| seed.is_loopback());
+    finding
+        .with_command_kind(
+            CommandKind::Join,
+            format!("ashlar init NEWDIR --join {seed}{}", if is_local { "" } else { " --listen HOST:PORT" }),
+        )
+        .with_command(format!("ashlar admin raft remove {node}"))
 }
