@@ -481,6 +481,13 @@ impl<P, R> Core<P, R> {
         Leadership { term: raft.term, leader: raft.leader_id, serving }
     }
 
+    /// Returns whether the log shows that the entry at `index` does not exist or has another term. Of truncated or unreadable
+    /// entries it shows nothing.
+    pub fn contradicts(&self, term: u64, index: u64) -> bool {
+        let log = &self.node.raft.raft_log;
+        index > log.last_index() || (index + 1 >= log.first_index() && log.term(index).is_ok_and(|found| found != term))
+    }
+
     pub fn status(&self) -> Status {
         let raft = &self.node.raft;
         let is_leader = self.is_leader();

@@ -20,6 +20,7 @@ const VOLUME_FILE: &str = "volume.toml";
 const NODE_FILE: &str = "node.toml";
 const USAGE_FILE: &str = "usage.toml";
 const NAMENODES_FILE: &str = "namenodes.toml";
+const LOG_POSITION_FILE: &str = "log-position.toml";
 /// The file that holds the progress of the scrub.
 pub(crate) const SCRUB_FILE: &str = "scrub";
 /// The format version of a new volume.
@@ -106,6 +107,14 @@ struct UsageFile {
 #[serde(deny_unknown_fields)]
 struct NamenodesFile {
     addresses: BTreeSet<NodeAddress>,
+}
+
+/// An entry of the Raft log that a leader has applied. Later entries compare greater.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct LogPosition {
+    pub(crate) term: u64,
+    pub(crate) index: u64,
 }
 
 /// The number of complete replicas and their disk space in bytes.
@@ -305,6 +314,14 @@ pub(crate) fn record_namenodes(volume: &Path, addresses: BTreeSet<NodeAddress>) 
 /// Returns the recorded addresses of the namenodes, or an empty set if there is no record.
 pub(crate) fn read_namenodes(volume: &Path) -> Result<BTreeSet<NodeAddress>, IdentityError> {
     Ok(read::<NamenodesFile>(volume, NAMENODES_FILE)?.unwrap_or_default().addresses)
+}
+
+pub(crate) fn record_log_position(volume: &Path, position: LogPosition) -> io::Result<()> {
+    write_toml(volume, LOG_POSITION_FILE, &position)
+}
+
+pub(crate) fn read_log_position(volume: &Path) -> Result<Option<LogPosition>, IdentityError> {
+    read(volume, LOG_POSITION_FILE)
 }
 
 /// Returns the time at which the volume was formatted. No replica on it is older.

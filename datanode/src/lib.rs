@@ -25,6 +25,7 @@ mod heartbeat;
 mod identity;
 mod inventory;
 mod local;
+mod log_position;
 mod memory;
 mod metrics;
 mod namenodes;
@@ -160,6 +161,7 @@ impl Datanode {
         }
         tasks.spawn(advertise::refresh_periodically(Arc::clone(&node), stop.clone()));
         tasks.spawn(heartbeat::probe(Arc::clone(&node), monitor, stop.clone()));
+        tasks.spawn(Arc::clone(&node.log_position).keep_stored(stop.clone()));
         let (queues, receivers) = tasks::queues();
         tasks.spawn(tasks::run(Arc::clone(&node), receivers, stop.clone()));
         tasks.spawn(heartbeat::report_to_all(Arc::clone(&node), namenodes, queues, stop.clone()));

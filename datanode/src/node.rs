@@ -18,6 +18,7 @@ use types::{BlockId, ClusterId, GenStamp, NodeId, StorageId, Term};
 
 use crate::connection::PeerPool;
 use crate::foreground::LatencyCounters;
+use crate::log_position::KnownLogPosition;
 use crate::memory::MemoryMonitor;
 use crate::metrics::DatanodeMetrics;
 use crate::namenodes::KnownNamenodes;
@@ -55,6 +56,7 @@ pub(crate) struct NodeContext {
     /// Limits the copies whose order specifies a rate.
     pub(crate) pace: ByteRateLimiter,
     pub(crate) tokens: TokenVerifier,
+    pub(crate) log_position: Arc<KnownLogPosition>,
     pub(crate) stripes: StripeLocator,
     pub(crate) decode_slots: DecodeSlots,
     /// The decoded reads that stream their columns.
@@ -193,6 +195,7 @@ impl NodeContext {
             instance,
             address: Mutex::new(address),
             local,
+            log_position: Arc::new(KnownLogPosition::load(opened.values().cloned().collect())),
             volumes: opened,
             unavailable,
             buffers,

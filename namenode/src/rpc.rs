@@ -30,6 +30,7 @@ mod policies;
 mod ranking;
 mod reencryption;
 mod refusals;
+mod rollback;
 mod sessions;
 mod sign_on;
 mod snapshots;

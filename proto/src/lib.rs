@@ -35,6 +35,8 @@ pub const PROTOCOL: u32 = 1;
 /// The message of an operation that is refused in safe mode. Clients of version 0.3.0 recognize the refusal by it, so it must not change.
 pub const SAFE_MODE: &str =
     "the cluster is in safe mode, in which nothing is changed; an operator ends it with ashlar admin safemode leave";
+/// The operator's name under which the leader enters safe mode after a rollback. Clients recognize the cause by it.
+pub const ROLLBACK_CHECK: &str = "the rollback check";
 /// The maximum size of an RPC message in bytes.
 pub const MAX_MESSAGE: usize = 4 << 20;
 /// The gRPC metadata in which the sign-on service of a follower names the leader.

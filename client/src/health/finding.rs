@@ -141,6 +141,8 @@ pub enum Cause {
     DamagedState,
     /// The leader commits nothing, although changes wait.
     StalledLog,
+    /// The namenodes were reset to an earlier state, so the leader has entered safe mode.
+    RolledBack,
 }
 
 impl Cause {
@@ -210,6 +212,7 @@ impl Cause {
             Self::LostNotifications => "lost notifications",
             Self::DamagedState => "damaged state",
             Self::StalledLog => "stalled log",
+            Self::RolledBack => "rolled back",
         }
     }
 }

@@ -139,7 +139,18 @@ impl Assessment {
 
     /// Reports safe mode and paused background tasks.
     fn check_operator_restrictions(&self, findings: &mut Vec<HealthFinding>) {
-        if let Some(safe_mode) = self.facts.state().and_then(|member| member.safe_mode.as_ref()) {
+        let safe_mode = self.facts.state().and_then(|member| member.safe_mode.as_ref());
+        if safe_mode.is_some_and(|safe_mode| safe_mode.by.as_deref() == Some(proto::ROLLBACK_CHECK)) {
+            let description = "the namenodes were reset to an earlier state, so the cluster is in safe mode".to_owned();
+            let remedy = "start the namenodes with their newer directories, if these still exist; otherwise continue with this state: \
+                          run the first command, stop all namenodes, move their directories away, run the second command with \
+                          the configuration FILE of one, and do what it prints";
+            let finding = HealthFinding::degraded(Cause::RolledBack, description, remedy)
+                .with_consequence("later changes are lost; without a restore, their ids are used again")
+                .with_command("ashlar admin backup BACKUP")
+                .with_command_kind(CommandKind::Node, "ashlar restore -c FILE BACKUP");
+            findings.push(finding);
+        } else if let Some(safe_mode) = safe_mode {
             let description =
                 format!("{safe_mode}: nothing is changed or repaired; ashlar admin safemode leave ends it");
             findings.push(

@@ -272,7 +272,7 @@ impl Volume {
     }
 
     /// Checks that the disk is still mounted. Nothing may be written to the empty mount point of a removed disk.
-    pub(super) fn check_present(&self) -> io::Result<()> {
+    pub(crate) fn check_present(&self) -> io::Result<()> {
         identity::check_present(&self.root, self.storage).map_err(io::Error::other)
     }
 

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
+use nonpoison::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::histogram::Histogram;
 use types::ClusterLevel;
@@ -13,6 +14,8 @@ pub(crate) struct RaftProgress {
     pub(crate) written: MonotonicU64,
     /// The last log index applied to the state.
     pub(crate) applied: MonotonicU64,
+    /// The term and the index of that entry, or zeros until this process has applied one.
+    pub(crate) applied_entry: Mutex<(u64, u64)>,
     /// Set by the raft thread to be woken when `applied` grows, and cleared by the apply thread.
     ///
     /// Both sides swap it, which orders them: either the apply thread finds the request, or the raft thread finds the new index.

@@ -70,13 +70,19 @@ impl v1::datanodes_server::Datanodes for DatanodeService {
         let request = request.into_inner();
         let node = NodeId::new(request.node);
         let stopping = request.stopping;
+        let log_position = request.log_position;
         if !requester.is_datanode(node) {
             // The datanode claims the id of another one, or has none yet.
             reply.unknown = leadership.serving;
             reply.namenodes = self.namenode_addresses();
             return Ok(Response::new(reply));
         }
-        match self.handle_heartbeat(request, key, leadership.serving, &mut reply.heard) {
+        let result = self.handle_heartbeat(request, key, leadership.serving, &mut reply.heard);
+        // A state that was rolled back may not know the datanode.
+        if leadership.serving && result.is_ok() {
+            reply.log_position = super::rollback::check(&self.0, node, log_position).await;
+        }
+        match result {
             Ok(true) if leadership.serving && !stopping => {
                 (reply.want_digests, reply.want_pages) = self.0.leader.inventories.requests_for(node);
                 let settings = &self.0.member.config.settings;

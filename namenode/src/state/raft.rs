@@ -105,6 +105,8 @@ pub(crate) enum RaftInput {
         complete: bool,
     },
     Status(Box<dyn FnOnce(Status) + Send>),
+    /// Reports whether the log contradicts an entry with this term and index.
+    Compare((u64, u64), tokio::sync::oneshot::Sender<bool>),
     Change(MembershipChange, ChangeCallback),
     /// Truncates the log as far as is safe.
     Truncate,
@@ -237,6 +239,21 @@ impl RaftHandle {
         let callback = Box::new(move |status| drop(sender.send(status)));
         self.inputs.try_send(RaftInput::Status(callback)).ok()?;
         tokio::time::timeout(STATUS_TIMEOUT, receiver).await.ok()?.ok()
+    }
+
+    /// Returns whether the committed log lacks an entry, or has another term at its index. Returns `None` if that cannot be
+    /// decided now.
+    pub(crate) async fn contradicts(&self, term: u64, index: u64) -> Option<bool> {
+        // A deposed leader lacks the entries of its successor.
+        let (sender, readable) = tokio::sync::oneshot::channel();
+        self.read(Box::new(move |result| {
+            // The caller may have timed out.
+            let _ = sender.send(result);
+        }));
+        readable.await.ok()?.ok()?;
+        let (sender, comparison) = tokio::sync::oneshot::channel();
+        self.inputs.try_send(RaftInput::Compare((term, index), sender)).ok()?;
+        comparison.await.ok()
     }
 
     /// Starts a leadership transfer, if this member leads and another can take over.

@@ -146,6 +146,7 @@ impl Applier {
             self.progress.formatted.store(true, Ordering::Release);
         }
         self.progress.level.raise(self.state.level);
+        *self.progress.applied_entry.lock() = (self.state.term, self.state.index);
         self.progress.applied.raise(self.state.index);
         for (session, changes) in watched_changes {
             self.observer.changed(session, changes);

@@ -178,6 +178,8 @@ impl RaftDriver {
             RaftInput::Unreachable(node) => self.core.unreachable(node),
             RaftInput::Fetched { index, term, complete } => self.core.fetched((index, term), complete),
             RaftInput::Status(callback) => callback(self.core.status()),
+            // The caller may have timed out.
+            RaftInput::Compare((term, index), result) => drop(result.send(self.core.contradicts(term, index))),
             RaftInput::Change(change, callback) => self.change(&change, callback),
             RaftInput::Truncate => {
                 let roster = &self.channels.roster;
