@@ -14,6 +14,7 @@ use crossbeam_channel::Sender;
 use namespace::repair::Urgency;
 use namespace::row::{BlockLocation, BlockRow};
 use nonpoison::{Mutex, MutexGuard};
+use prost::Message as _;
 use proto::v1;
 use types::{BlockId, ByteSize, Code, GenStamp, NodeId, StorageId};
 
@@ -30,6 +31,9 @@ const MIN_ORDERS: usize = 10_000;
 const MAX_ORDERS: usize = 50_000;
 /// The maximum number of verifications of each kind in one heartbeat reply.
 const MAX_CHECKS_PER_REPLY: usize = 256;
+/// The bytes of one heartbeat reply for steps, and separately for deletions. The tokens, which are added later, can triple the
+/// size of a step.
+const REPLY_SHARE: usize = proto::MAX_MESSAGE / 8;
 /// The number of pending steps, or of volumes if that is higher, above which no description is ordered. The next scan
 /// finds those that were skipped.
 const DESCRIPTION_LIMIT: usize = 1024;
@@ -300,13 +304,13 @@ impl DatanodeOrders {
         }
     }
 
-    /// Returns the orders for a heartbeat reply: all steps and deletions of the datanode, some verifications, and
+    /// Returns the orders for a heartbeat reply: the steps and deletions of the datanode that fit, some verifications, and
     /// copies within its budget.
     pub(crate) fn dispatch(&self, node: NodeId, budget: CopyBudget) -> Vec<v1::Task> {
         let tasks = &mut *self.tasks();
         let now = Instant::now();
-        let mut orders: Vec<_> =
-            tasks.steps.send(node, now, ORDER_RETRY).map(|(_, step)| v1::Task { kind: Some(step.clone()) }).collect();
+        let steps = tasks.steps.send(node, now, ORDER_RETRY).map(|(_, step)| v1::Task { kind: Some(step.clone()) });
+        let mut orders = take_share(steps);
         if let Some(pass) = tasks.cancelled_scrubs.remove(&node) {
             orders.push(v1::Task { kind: Some(v1::task::Kind::Scrub(v1::Scrub { pass, cancel: true })) });
         }
@@ -316,7 +320,7 @@ impl DatanodeOrders {
             scrub.sent_at = Some(now);
             orders.push(v1::Task { kind: Some(v1::task::Kind::Scrub(v1::Scrub { pass: scrub.pass, cancel: false })) });
         }
-        orders.extend(deletions::dispatch(&mut tasks.deletions, node, now));
+        orders.extend(take_share(deletions::dispatch(&mut tasks.deletions, node, now)));
         let checks = tasks.checks.send(node, now, Duration::MAX).take(MAX_CHECKS_PER_REPLY);
         orders.extend(checks.map(|(key, check)| check_task(key, *check)));
         let checks = tasks.awaited_checks.send(node, now, Duration::MAX).take(MAX_CHECKS_PER_REPLY);
@@ -326,6 +330,19 @@ impl DatanodeOrders {
         orders.extend(tasks.copies.dispatch(node, budget, now));
         orders
     }
+}
+
+/// Takes orders until they fill [`REPLY_SHARE`]. The last one may exceed it, because an order counts as sent once it is taken.
+fn take_share(mut orders: impl Iterator<Item = v1::Task>) -> Vec<v1::Task> {
+    let mut taken = Vec::new();
+    let mut bytes = 0;
+    while bytes < REPLY_SHARE
+        && let Some(order) = orders.next()
+    {
+        bytes += order.encoded_len();
+        taken.push(order);
+    }
+    taken
 }
 
 fn check_task(

@@ -232,3 +232,17 @@ fn expired_deletion_is_not_sent() {
     orders.offer_deletions(LOCATION, &[replica], 1, Instant::now());
     assert_eq!((orders.dispatch(LOCATION.node, BUDGET), orders.pending_deletions()), (vec![], 0));
 }
+
+#[test]
+fn steps_of_a_large_outage_are_spread_over_several_replies() {
+    const STEPS: u64 = 200_000;
+    let orders = DatanodeOrders::default();
+    for inode in 0..STEPS {
+        let offer = v1::OfferReplica { storage: vec![7; 16], block: Some(block(inode).into()), generation: u64::MAX };
+        orders.order(block(inode), LOCATION, v1::task::Kind::Offer(offer));
+    }
+    let reply = || v1::HeartbeatReply { tasks: orders.dispatch(LOCATION.node, BUDGET), ..Default::default() };
+    let [first, second] = [reply(), reply()];
+    assert!(first.encoded_len() < proto::MAX_MESSAGE / 4);
+    assert!(!second.tasks.is_empty() && !first.tasks.contains(&second.tasks[0]));
+}
