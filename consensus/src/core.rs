@@ -1,6 +1,7 @@
 //! The Raft state machine of one member.
 
 mod announce;
+mod catch_up;
 mod changes;
 mod leadership_transfer;
 mod proposals;
@@ -265,6 +266,7 @@ impl<P, R> Core<P, R> {
             self.on_tick(persisted_by);
         }
         self.apply_progress();
+        self.adjust_windows();
         self.propose();
         self.begin_reads();
         self.handle_readies();
@@ -528,7 +530,7 @@ fn config(node: u64, applied: u64) -> Config {
         applied,
         // The default of 0 would mean one entry in each message.
         max_size_per_msg: 1 << 20,
-        max_inflight_msgs: 256,
+        max_inflight_msgs: catch_up::WINDOW,
         check_quorum: true,
         pre_vote: true,
         // Batching would save messages but mixes up entries: see the test `resent_entries_keep_their_indexes`.

@@ -136,6 +136,11 @@ impl Storage {
         self.truncated.0
     }
 
+    /// Returns the index from which all entries are in memory.
+    pub(crate) fn first_cached(&self) -> u64 {
+        self.cache.front().map_or(self.last + 1, |entry| entry.index)
+    }
+
     fn cached_entry(&self, index: u64) -> Option<&Entry> {
         let first = self.cache.front()?.index;
         self.cache.get(usize::try_from(index.checked_sub(first)?).ok()?)
@@ -169,7 +174,7 @@ impl raft::Storage for Storage {
             return Err(raft::Error::Store(StorageError::Unavailable));
         }
         let mut budget = max_size.into().unwrap_or(u64::MAX);
-        let first_cached = self.cache.front().map_or(self.last + 1, |entry| entry.index);
+        let first_cached = self.first_cached();
         let mut entries = Vec::new();
         if low < first_cached {
             let end = high.min(first_cached);
