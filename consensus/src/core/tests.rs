@@ -597,3 +597,42 @@ fn simultaneous_proposals_share_entries_within_the_limit() {
     let count = |data: &[u8]| namespace::log::LogEntryBatch::decode(data).expect("the entry is valid").requests.len();
     assert_eq!(entries.map(|entry| count(&entry.data)).collect::<Vec<_>>(), [16; 50]);
 }
+
+impl CoreFixture {
+    fn propose(&mut self, ticket: u64, payload: usize) {
+        for requests in crate::EntryRequests::split([request(payload)]) {
+            self.core.submit(Proposal { requests, ticket });
+        }
+        self.advance();
+        self.complete_writes();
+    }
+
+    fn acknowledge(&mut self, from: u64, index: u64) {
+        self.receive(&Message { from, index, ..message(MessageType::MsgAppendResponse, 1) });
+    }
+}
+
+#[test]
+fn commit_wait_counts_only_while_nothing_commits() {
+    let mut fixture = CoreFixture::start(&[1, 2, 3]);
+    fixture.become_leader();
+    let wait_after_tick = |fixture: &mut CoreFixture| {
+        fixture.tick();
+        fixture.core.status().commit_wait
+    };
+    assert_eq!(wait_after_tick(&mut fixture), Duration::ZERO);
+    fixture.propose(1, 10);
+    assert_eq!([wait_after_tick(&mut fixture), wait_after_tick(&mut fixture)], [TICK, 2 * TICK]);
+    fixture.acknowledge(2, 2);
+    assert_eq!(wait_after_tick(&mut fixture), Duration::ZERO);
+}
+
+#[test]
+fn log_contradicts_a_later_index_or_another_term() {
+    let mut fixture = CoreFixture::start(&[1, 2, 3]);
+    fixture.become_leader();
+    assert_eq!(
+        [(1, 1), (2, 1), (1, 2)].map(|(term, index)| fixture.core.contradicts(term, index)),
+        [false, true, true]
+    );
+}

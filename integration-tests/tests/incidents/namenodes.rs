@@ -5,10 +5,8 @@ use std::io::Write as _;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use client::AppendOptions;
 use integration_tests::{ClusterOptions, ReservedPort, TestCluster, binary, manual, no_disks_here, skipped, until};
 use serde_json::Value;
-use types::Path;
 
 use crate::datanodes::clock_library;
 use crate::doctor::{first_finding, until_finding, until_no_findings};
@@ -132,25 +130,20 @@ async fn full_disk(cluster: &mut TestCluster) -> Result<()> {
     until_no_findings(cluster).await
 }
 
-/// The cluster's time never runs backwards after a leader's clock was ahead. Leases must remain valid regardless.
 async fn wrong_clock(cluster: &mut TestCluster) -> Result<()> {
-    cluster.shell("echo first | ashlar fs put - /held")?;
     cluster.stop("nn2").await?;
     let library = clock_library(&cluster.root())?;
     cluster.spawn_with("nn2", binary(), &[("LD_PRELOAD", library)])?;
-    until("the namenode is leader", async || Ok(cluster.shell("ashlar admin raft transfer 2").is_ok())).await?;
-    cluster.shell("ashlar fs mkdir /future")?;
     let finding = until_finding(cluster, "clock-skew").await?;
     ensure!(finding.summary.contains("ahead of the others"), "{}", finding.summary);
+    until("the namenode may not lead", async || {
+        let refusal = cluster.shell("ashlar admin raft transfer 2").err();
+        Ok(refusal.is_some_and(|error| error.to_string().contains("namenode 2 must not lead: its clock differs")))
+    })
+    .await?;
     cluster.stop("nn2").await?;
     cluster.spawn("nn2")?;
-    until_no_findings(cluster).await?;
-    let client = cluster.client().await?;
-    let writer = client.append(&Path::parse(b"/held")?, AppendOptions::default()).await?;
-    let error = cluster.shell("ashlar fs recover /held").expect_err("the file has a writer").to_string();
-    ensure!(error.contains("is being written by"), "{error}");
-    writer.close().await?;
-    Ok(client.close().await?)
+    until_no_findings(cluster).await
 }
 
 /// A namenode loses its directory. Its replacement has the same settings, web page and audit history as the original

@@ -1,8 +1,9 @@
 //! The bytes of former replicas, outcomes and preconditions.
 
 use super::*;
-use crate::command::{ExpectedValue, Grow, HandOverBlock, Precondition};
-use crate::model::ContentTerms;
+use crate::command::{ExpectedValue, Grow, HandOverBlock, Precondition, RetainReplica};
+use crate::model::block::ReplicaCondition;
+use crate::model::{ContentTerms, DeletedReplica};
 use crate::tests::at;
 
 #[test]
@@ -68,3 +69,15 @@ const GOLDEN: [&str; 8] = [
     "400000000100000000000000020000000000000003",
     "400000000100000000000000050000000100",
 ];
+
+#[test]
+fn retained_replica_keeps_its_bytes() {
+    let (block, generation) = (BlockId::new(InodeId::new(5), 1), GenStamp::new(2));
+    let removal = Some(DeletedReplica { due: Timestamp::from_nanos(4), block, generation });
+    let condition = ReplicaCondition::Partial;
+    let command = Command::from(RetainReplica { block, generation, location: locations(&[1])[0], condition, removal });
+    assert_eq!(
+        hex(&codec::encode(&command)),
+        "01821901fe8582050102821865500101010101010101010101010101010102830482050102"
+    );
+}
