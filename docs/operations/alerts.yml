@@ -119,6 +119,25 @@ groups:
         annotations:
           summary: The disk of a namenode does not finish a write.
           runbook: The lead has been handed over. Look at the disk; replace the namenode if need be.
+      - alert: AshlarLogStalled
+        expr: max(ashlar_namenode_commit_wait_seconds) > 10
+        labels: { severity: page }
+        annotations:
+          summary: The leader commits nothing, although changes wait.
+          runbook: Check the disks of the other namenodes and the network to them; then restart the leader.
+      - alert: AshlarStateDamaged
+        expr: ashlar_namenode_state_damaged == 1
+        labels: { severity: page }
+        annotations:
+          summary: The state of a namenode is damaged.
+          runbook: Replace the namenode with the commands that ashlar admin doctor prints.
+      - alert: AshlarClockDisputed
+        expr: ashlar_namenode_clock_disputed == 1
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: The clock of a namenode differs from half of the nodes or more.
+          runbook: Synchronize the clock that ashlar admin doctor names. No data expires while this namenode leads.
       - alert: AshlarLogSyncSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(ashlar_namenode_log_sync_duration_seconds_bucket[5m]))) > 0.25
         for: 10m
