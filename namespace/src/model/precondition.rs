@@ -20,14 +20,6 @@ pub struct Precondition {
 
 impl Precondition {
     pub const SINCE: ClusterLevel = ClusterLevel::new(5);
-
-    /// Returns the size of its variable parts in the log, in bytes.
-    pub fn size(&self) -> usize {
-        match &self.expected {
-            ExpectedValue::AccessAcl(list) | ExpectedValue::DefaultAcl(list) => self.place.path.len() + list.len(),
-            _ => self.place.path.len(),
-        }
-    }
 }
 
 /// A property of an inode. Attributes are compared by value, because every new entry changes the `ctime` of a directory.

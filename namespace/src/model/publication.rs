@@ -54,20 +54,6 @@ pub struct Publication {
     pub lock: Option<ObjectLock>,
 }
 
-impl Publication {
-    /// Returns the approximate size in the log, in bytes.
-    pub fn size(&self) -> usize {
-        let content = match &self.content {
-            PublishedContent::Inline { content, .. } => content.len(),
-            PublishedContent::Written { .. } | PublishedContent::Copied { .. } | PublishedContent::Directory { .. } => {
-                0
-            }
-        };
-        let attributes = self.attributes.iter().map(|attribute| attribute.name.len() + attribute.value.len());
-        content + self.properties.len() + self.key.len() + attributes.sum::<usize>()
-    }
-}
-
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Attribute {
     #[n(0)]

@@ -112,16 +112,6 @@ pub struct Completion {
     pub class: Option<ClassId>,
 }
 
-impl Completion {
-    /// Returns the approximate size in the log, in bytes.
-    pub fn size(&self) -> usize {
-        /// The encoded size of a part, and the overhead of an attribute.
-        const ITEM: usize = 14;
-        let attributes = self.attributes.iter().map(|attribute| ITEM + attribute.name.len() + attribute.value.len());
-        ITEM * self.parts.len() + self.properties.len() + self.part_list.len() + attributes.sum::<usize>()
-    }
-}
-
 /// A multipart upload in progress.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct UploadRow {
