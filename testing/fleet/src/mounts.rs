@@ -71,7 +71,7 @@ impl Fleet {
         let cpu_seconds = self.measurements["probes: CPU µs for each"] * probes as f64 / 1e6;
         self.record("probes: % of a core", 100.0 * cpu_seconds / self.measurements["probes: seconds"]);
         self.record("seconds between two probes of a mount", last_interval.as_secs_f64());
-        let requested_interval = self.namenodes.metric("ashlar_namenode_probe_interval_seconds").await?;
+        let requested_interval = self.namenodes.metric("probe_interval_seconds").await?;
         self.record("seconds that the leader asks for", requested_interval);
         Ok(())
     }
