@@ -175,6 +175,7 @@ fn runbook_has_a_section_for_every_cause() -> Result<()> {
         "crowded stripes",
         "lost data",
         "lost data in a snapshot",
+        "old data on a mount",
         "volumes of pods hang",
     ];
     expected.extend(special_cases.map(str::to_owned));
