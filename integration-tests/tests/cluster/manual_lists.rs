@@ -247,3 +247,24 @@ fn state_format_lists_every_job_plan() -> Result<()> {
     let plans = text_between(&page, "| `plan` | variant ", " |")?.split("`, ").filter_map(|plan| plan.split_once(": "));
     compare(&plans.map(|(number, plan)| format!("{} {number}", text_before(plan, " `"))).collect(), &declared)
 }
+
+#[test]
+fn each_invariant_names_tests_that_exist() -> Result<()> {
+    let mut code = String::new();
+    for entry in WalkDir::new(repository_path("")).into_iter().filter_entry(|entry| entry.file_name() != "target") {
+        let path = entry?.into_path();
+        if path.extension().is_some_and(|extension| extension == "rs" || extension == "py") {
+            code += &fs::read_to_string(path)?;
+        }
+    }
+    let page = read("ARCHITECTURE.md")?;
+    let section = text_between(&page, "## What never happens", "\n## ")?;
+    let invariants = section.lines().filter(|line| line.starts_with(|first: char| first.is_ascii_digit())).count();
+    let lists: Vec<&str> = section.lines().filter(|line| line.trim_start().starts_with("Test")).collect();
+    ensure!(lists.len() == invariants, "{invariants} invariants have {} lists of tests", lists.len());
+    for name in lists.into_iter().flat_map(|list| quoted_spans(list, '`')) {
+        let is_defined = ["fn", "def"].iter().any(|keyword| code.contains(&format!("{keyword} {name}(")));
+        ensure!(is_defined, "there is no test {name}");
+    }
+    Ok(())
+}
