@@ -1,17 +1,20 @@
 //! Fault injection with strace: makes system calls of a running process fail, stall, or kill it.
 
-use std::path::PathBuf;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 
+use crate::cluster::binary;
 use crate::wait::until;
 
 /// Returns the reason why strace is unavailable on this machine, or `None` if it can attach to a process.
 pub fn no_strace_here() -> Option<&'static str> {
     // With Yama's default, an ordinary user's strace can trace only its own descendants.
-    let scope = std::fs::read_to_string("/proc/sys/kernel/yama/ptrace_scope").unwrap_or_default();
+    let scope = fs::read_to_string("/proc/sys/kernel/yama/ptrace_scope").unwrap_or_default();
     if matches!((scope.trim(), geteuid().is_root()), ("1" | "2", false) | ("3", _)) {
         return Some("kernel.yama.ptrace_scope forbids attaching to a process");
     }
@@ -47,13 +50,25 @@ impl SyscallFault {
         let injection = Self { strace };
         attach.map(|()| injection)
     }
+
+    /// Writes a script to `directory` that runs the binary with a fault from its first system call on, and returns its path. The
+    /// other arguments are those of [`inject`](Self::inject).
+    pub fn wrap_binary(directory: &Path, calls: &str, fault: &str, path: Option<&Path>) -> Result<PathBuf> {
+        let only_path = path.map(|path| format!("-P '{}'", path.display())).unwrap_or_default();
+        // With `-D`, the binary remains the child of the caller.
+        let strace = format!("strace -D -f -o /dev/null {only_path} -e trace={calls} -e inject={calls}:{fault}");
+        let program = directory.join("faulty-ashlar");
+        fs::write(&program, format!("#!/bin/sh\nexec {strace} '{}' \"$@\"\n", binary().display()))?;
+        fs::set_permissions(&program, Permissions::from_mode(0o755))?;
+        Ok(program)
+    }
 }
 
 /// Returns whether every thread of a process is traced.
 fn is_traced(pid: u32) -> Result<bool> {
-    for thread in std::fs::read_dir(format!("/proc/{pid}/task"))? {
+    for thread in fs::read_dir(format!("/proc/{pid}/task"))? {
         // The thread may have exited.
-        let Ok(status) = std::fs::read_to_string(thread?.path().join("status")) else { continue };
+        let Ok(status) = fs::read_to_string(thread?.path().join("status")) else { continue };
         if status.lines().any(|line| line == "TracerPid:\t0") {
             return Ok(false);
         }

@@ -1,11 +1,10 @@
 //! A read of the Raft log fails while a namenode starts.
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt as _;
+use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
 use client::CreateOptions;
-use integration_tests::{ClusterOptions, Pattern, TestCluster, binary, check_content, no_strace_here, skipped};
+use integration_tests::{ClusterOptions, Pattern, SyscallFault, TestCluster, check_content, no_strace_here, skipped};
 use types::Path;
 
 /// The files are inline, and their entries take several reads of the recovery.
@@ -30,13 +29,9 @@ async fn failed_read_at_the_start_discards_no_entry() -> Result<()> {
     cluster.kill("nn1")?;
     let log = cluster.root().join("nn1/log/entries/0000000000000001.raftlog");
     let length = fs::metadata(&log).context("the log has one file")?.len();
-    let program = cluster.root().join("faulty-ashlar");
     for read in 1..=READS {
-        // With `-D`, the namenode remains the child of this test.
-        let strace =
-            format!("strace -D -f -o /dev/null -P '{}' -e inject=pread64:error=EIO:when={read}", log.display());
-        fs::write(&program, format!("#!/bin/sh\nexec {strace} '{}' \"$@\"\n", binary().display()))?;
-        fs::set_permissions(&program, Permissions::from_mode(0o755))?;
+        let fault = format!("error=EIO:when={read}");
+        let program = SyscallFault::wrap_binary(&cluster.root(), "pread64", &fault, Some(&log))?;
         ensure!(
             cluster.spawn_with("nn1", &program, &[]).is_err(),
             "the namenode has started although read {read} failed"

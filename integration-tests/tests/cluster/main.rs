@@ -20,6 +20,7 @@ mod deferred_changes;
 mod deferred_old_files;
 mod descriptors;
 mod directory_policies;
+mod disk_errors;
 mod documentation;
 mod documented_hosts;
 mod drain;

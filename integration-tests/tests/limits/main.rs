@@ -1,6 +1,7 @@
 //! Operations that cross an internal limit with its real value. `docs/robustness/limits.md` lists the limits and their tests.
 
 mod blocks;
+mod bursts;
 mod extents;
 mod large_directory;
 mod large_states;
