@@ -70,8 +70,16 @@ impl Client {
     }
 
     async fn send_open(&self, place: &Place, open: v1::OpenHandle) -> Result<(Attributes, SessionId), Error> {
+        let may_create = open.create.is_some();
         let op = Op::OpenHandle(v1::OpenHandle { place: Some(wire::place(place)), ..open });
-        let opened = match self.0.metadata.call(op, Scope::Update).await {
+        let reply = loop {
+            match self.0.metadata.call(op.clone(), Scope::Update).await {
+                // If the handle was opened, it has ended with the session.
+                Err(Fault::OutcomeUnknown) if !may_create => {}
+                reply => break reply,
+            }
+        };
+        let opened = match reply {
             Ok((v1::reply::Result::Attributes(attributes), session)) => {
                 wire::attributes(attributes).map(|attributes| (attributes, session))
             }

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
-use client::{CallId, Client, Code, Config, ContentOptions, CreateOptions, Edit, Quota};
+use client::{CallId, Client, Code, Config, ContentOptions, CreateOptions, Edit, MkdirOptions, Quota};
 use integration_tests::{ClusterOptions, LinkState, NamenodeLink, TestCluster, until};
 use types::{InodeId, Name, Path};
 
@@ -80,5 +80,30 @@ async fn append_returns_its_outcome_after_its_session_has_ended() -> Result<()> 
     ensure!(!append.is_finished(), "the reply was not lost");
     link.set(LinkState::Up);
     assert_eq!(append.await??.offset, LENGTH);
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn open_is_repeated_after_its_session_has_ended() -> Result<()> {
+    let (cluster, observer, file) = start().await?;
+    let link = NamenodeLink::start(&cluster).await?;
+    let client =
+        Client::connect(Config { namenodes: vec![link.address.to_string()], ..cluster.client_config()? }).await?;
+    let (_, old_session) = client.open_writer_handle(file).await?;
+    link.set(LinkState::RequestsOnly);
+    // A handle is invisible, so the request behind it shows that it was applied.
+    let marker = Path::parse(b"/marker")?;
+    let requests =
+        futures::future::join(client.open_writer_handle(file), client.mkdir(&marker, MkdirOptions::default()));
+    let end_session = async {
+        until("the requests are applied", async || Ok(observer.stat(&marker).await.is_ok())).await?;
+        observer.admin().end_session(old_session).await?;
+        link.set(LinkState::Up);
+        anyhow::Ok(())
+    };
+    let ((open, mkdir), ended) = tokio::join!(requests, end_session);
+    ended?;
+    assert_ne!(open?.1, old_session);
+    ensure!(mkdir.is_err_and(|error| error.code() == Code::Unknown), "a lasting change must not be repeated");
     cluster.finish(&[]).await
 }
