@@ -7,7 +7,7 @@ use std::io;
 pub(crate) enum DiskErrorKind {
     /// The disk is full, or its quota is exceeded.
     Full,
-    /// The process lacks descriptors or memory. This says nothing about the disk or the file.
+    /// The process lacks descriptors or memory. The disk and the file may be intact.
     Resources,
     /// The disk or its file system is broken.
     Device,

@@ -107,6 +107,6 @@ async fn rolled_back() -> Result<()> {
     }
     cluster.shell("head -c 1M /dev/urandom | ashlar fs put - /kept/file")?;
     cluster.until_healthy().await?;
-    ensure!(cluster.log_of("nn1").matches("rolled back").count() == 1, "a restore is no rollback");
+    ensure!(cluster.log_of("nn1").matches("rolled back").count() == 1, "a restore is not a rollback");
     cluster.finish(&["rolled back"]).await
 }

@@ -3,7 +3,7 @@
 //! Each clock is kept as its offset from the time since boot. A reading thus stays comparable, and a jump of the local clock
 //! shows at once.
 //!
-//! 1. The local clock is confirmed while most nodes that this member hears, itself included, are within [`TOLERANCE`] of it.
+//! 1. The local clock is confirmed while most nodes in contact with this member, itself included, are within [`TOLERANCE`] of it.
 //! 2. A disputed clock is not used. The time continues from its last confirmed value, if there is one.
 //! 3. No other node moves the time ahead, unless the local clock is behind the state, and thus certainly wrong.
 
@@ -15,7 +15,7 @@ use types::{NodeId, Timestamp};
 
 /// The difference up to which two clocks agree.
 const TOLERANCE: Duration = Duration::from_secs(60);
-/// The time in which a starting member hears from all running nodes: two heartbeats.
+/// The time in which a starting member receives the clocks of all running nodes: two heartbeats.
 const START_WAIT: Duration = Duration::from_secs(2);
 /// A reading is dropped once another node was heard this much later. If all fall silent, their last readings stay.
 const READING_LIFETIME: Duration = Duration::from_secs(60);

@@ -9,7 +9,7 @@ use namespace::row::ReplicaCondition;
 use nonpoison::Mutex;
 use types::{BlockId, StorageId};
 
-/// How long a result is trusted.
+/// The time for which a result is valid.
 pub(super) const LIFETIME: Duration = Duration::from_secs(120);
 /// The time after which a replica that could not be checked is tried again.
 const RETRY_DELAY: Duration = Duration::from_secs(10);

@@ -19,7 +19,7 @@ use crate::state::store::StoreError;
 
 /// The interval at which the checkpoint is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// How long to wait for the checkpoint. Creating it reads all its rows.
+/// The timeout for creating the checkpoint, which reads all its rows.
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(600);
 const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
 

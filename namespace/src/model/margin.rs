@@ -99,7 +99,7 @@ impl Margin {
         Self::of_copies(copies, racks)
     }
 
-    /// Returns the margin that a block will request once it is stored as `goal` says.
+    /// Returns the margin that a block will request once it is stored according to `goal`.
     pub fn eventual_requirements(row: &BlockRow, goal: &StorageGoal, rule: SpreadRule) -> Self {
         // Only the presence of a stripe matters, and not its id.
         let stripe = goal.stage.code.map(|_| StripeId::default());

@@ -32,7 +32,7 @@ pub struct LeavingReplica<'a> {
 pub enum ReplicaEvidence {
     /// Its datanode has read it.
     Found(ReplicaCondition),
-    /// Its datanode could not check it, for a reason that says nothing about the replica.
+    /// Its datanode could not check it, for a reason that is unrelated to the replica.
     Unavailable,
     Unknown,
 }

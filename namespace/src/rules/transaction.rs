@@ -234,7 +234,7 @@ impl<'a> Transaction<'a> {
         self.system.first_generation.unwrap_or(GenStamp::FIRST)
     }
 
-    /// Returns the initial generation of a new block. A state that was rolled back uses ids again, and the time then tells
+    /// Returns the initial generation of a new block. A state that was rolled back reuses ids, and the time distinguishes
     /// its blocks from those of the lost history.
     pub(crate) fn new_generation(&self) -> GenStamp {
         self.first_generation().max(self.system.generation_at(self.now))

@@ -5,7 +5,7 @@ use super::*;
 const LENGTH: usize = 2 * CHUNK;
 
 /// Returns a volume with a complete replica of `content`, and half of its replacement. The replacement has other bytes, so
-/// that the two can be told apart.
+/// that a test can distinguish them.
 fn with_unfinished_replacement(in_container: bool) -> VolumeFixture {
     let fixture = VolumeFixture::new();
     if in_container {

@@ -27,7 +27,7 @@ pub(super) fn verify_page(
         }
         rows.status().map(|()| None)
     };
-    // One failed read is no verdict.
+    // A read error may be transient.
     read().or_else(|_| read()).map_err(|error| match error.kind() {
         // All table files are open already, so an IO error comes from the disk.
         ErrorKind::Corruption | ErrorKind::IOError => StoreError::Damaged(error.into_string()),
