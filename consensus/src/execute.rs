@@ -126,7 +126,7 @@ pub fn execute_watched<P>(
         let batch = LogEntryBatch::decode(&entry.data).map_err(|error| ExecuteError::Decode { index, error })?;
         let mut outcomes = Vec::with_capacity(batch.requests.len());
         for request in &batch.requests {
-            results.keys_changed |= matches!(request.command, Command::AddTokenKey(_));
+            results.keys_changed |= matches!(request.command, Command::AddTokenKey(_) | Command::RewindTime(_));
             results.formatted |= matches!(request.command, Command::Format(_));
             if let Command::SetLevel(SetLevel { level }) = request.command {
                 if level > ClusterLevel::HIGHEST {

@@ -339,7 +339,7 @@ impl SignOnSettings {
     }
 
     fn check(&self) -> Result<(), String> {
-        if !(Duration::from_secs(1)..=Duration::from_secs(30 * 24 * 3600)).contains(&self.login_lifetime) {
+        if !(Duration::from_secs(1)..=namespace::MAX_LOGIN_LIFETIME).contains(&self.login_lifetime) {
             return Err("login_lifetime must be from 1 second to 30 days".to_owned());
         }
         if !(1000..1 << 31).contains(&self.first_id) {

@@ -13,6 +13,7 @@ use crate::model::incident::IncidentsRow;
 use crate::model::key;
 use crate::model::named_key::{KeyVersionRow, NamedKeyRow};
 use crate::model::notification::{SelectionRow, SubscriptionRow, TargetRow};
+use crate::model::rewind::RedatingRow;
 use crate::model::sign_on::{AccountCounters, GroupRow, LoginRow};
 use crate::model::stripe::StripeRow;
 use crate::model::upload::AbortedUploadRow;
@@ -95,6 +96,7 @@ pub fn rewrite_row(key: &[u8], value: &[u8]) -> Result<Vec<u8>, ViewError> {
         Some(b'j') => rewrite::<PausedTasksRow>,
         Some(b'X') => rewrite::<IncidentsRow>,
         Some(b'R') => rewrite::<BackupsRow>,
+        Some(b'8') => rewrite::<RedatingRow>,
         Some(b'c') => {
             key::number_of(key)?;
             rewrite::<AbortedUploadRow>

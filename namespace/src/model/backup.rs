@@ -37,6 +37,8 @@ impl BackupsRow {
     pub(crate) fn covers_file(self, file: &FileBody, now: Timestamp) -> bool {
         // Uses the earlier time, because the mtime can be set to the future and an attribute change advances the ctime.
         let modified = file.mtime.min(file.ctime);
-        self.attempted > Timestamp::EPOCH && modified <= self.attempted && now.since(self.attempted) < MAX_RETENTION
+        // A time in the future is from before the time was set back, and thus precedes any backup since.
+        let is_older = modified <= self.attempted || modified > now;
+        self.attempted > Timestamp::EPOCH && is_older && now.since(self.attempted) < MAX_RETENTION
     }
 }

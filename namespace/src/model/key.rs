@@ -70,6 +70,7 @@
 //! | `6` `e` expiry public key | nothing: a login, indexed by expiry time |
 //! | `6` `n` user | the number of the user's logins; absent rather than zero |
 //! | `7` name | [`GroupRow`](crate::model::sign_on::GroupRow) |
+//! | `8` | [`RedatingRow`](crate::model::rewind::RedatingRow): the progress of the sweep after the time was set back |
 //! | `9` storage block | nothing: a good or damaged replica |
 //! | `0` storage | the bytes of those replicas whose blocks are committed; absent rather than zero |
 //! | `&` storage | the id of the datanode that has the volume |
@@ -126,6 +127,8 @@ pub(crate) const PAUSED_TASKS: &[u8] = b"j";
 pub(crate) const INCIDENTS: &[u8] = b"X";
 /// The key of the row of backup times.
 pub(crate) const BACKUPS: &[u8] = b"R";
+/// The key of the row that exists while rows are redated.
+pub(crate) const REDATING: &[u8] = b"8";
 /// The key of the row of storage classes.
 pub(crate) const CLASSES: &[u8] = b"2";
 
@@ -340,6 +343,10 @@ pub(crate) fn pending_of(session: SessionId) -> KeyRange {
 
 pub(crate) fn delegation(directory: InodeId) -> Vec<u8> {
     number(b'D', directory.get())
+}
+
+pub(crate) fn delegations() -> KeyRange {
+    KeyRange::with_prefix(vec![b'D'])
 }
 
 pub(crate) fn delegation_below(ancestor: InodeId, directory: InodeId) -> Vec<u8> {

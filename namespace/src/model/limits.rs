@@ -99,6 +99,8 @@ pub(crate) const MAX_GROUPS: u32 = if cfg!(test) { 4 } else { 1_000_000 };
 pub(crate) const MAX_USER_SUBJECTS: usize = if cfg!(test) { 2 } else { 16 };
 /// The maximum number of logins of one user, including expired ones that are not removed yet.
 pub(crate) const MAX_USER_LOGINS: u32 = if cfg!(test) { 3 } else { 100_000 };
+/// The longest time for which a login is valid without a renewal.
+pub const MAX_LOGIN_LIFETIME: Duration = Duration::from_secs(30 * 24 * 3600);
 /// The maximum number of logins that one command removes.
 pub(crate) const MAX_EXPIRED_LOGINS: u32 = 1000;
 /// The maximum number of users, and of groups, that one command imports.

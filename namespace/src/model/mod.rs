@@ -44,6 +44,7 @@ pub(crate) mod principal;
 pub(crate) mod publication;
 pub(crate) mod relay;
 pub(crate) mod reply;
+pub mod rewind;
 pub(crate) mod rows;
 pub(crate) mod session;
 pub mod sign_on;

@@ -1,8 +1,11 @@
 //! The system row, which holds the cluster-wide counters.
 
+use std::time::Duration;
+
 use minicbor::{Decode, Encode};
 use types::{BlockId, ClusterId, ClusterLevel, GenStamp, InodeId, NodeId, SessionId, Timestamp};
 
+use crate::model::precondition::Precondition;
 use crate::model::snapshot::SnapshotTotals;
 
 /// The id, clock and counters of the cluster. Nearly every command writes this row.
@@ -11,7 +14,7 @@ pub(crate) struct SystemRow {
     /// The cluster id. It is `None` only before `Format`, when the row is not stored.
     #[n(0)]
     pub(crate) cluster: Option<ClusterId>,
-    /// The latest time of any applied command.
+    /// The latest time of any applied command since the last rewind.
     #[n(1)]
     pub(crate) time: Timestamp,
     #[n(2)]
@@ -56,6 +59,19 @@ pub(crate) struct SystemRow {
     /// The number of change feeds; absent rather than zero. Needs level 4.
     #[n(17)]
     pub(crate) feeds: Option<u32>,
+    /// Absent until the time is set back. Needs level 5.
+    #[n(18)]
+    pub(crate) rewinds: Option<TimeRewinds>,
+}
+
+/// The history of the commands that have set the time back.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
+pub(crate) struct TimeRewinds {
+    #[n(0)]
+    pub(crate) total_nanos: u64,
+    /// The times of the state before the latest rewinds, newest first.
+    #[n(1)]
+    pub(crate) former_times: Vec<Timestamp>,
 }
 
 /// The blocks that the replica index contains.
@@ -80,9 +96,33 @@ impl SystemRow {
     /// Times before this number of microseconds, in January 1970, come from a clock that was never set.
     const FIRST_REAL_TIME: u64 = 1_000_000_000_000;
 
-    /// Returns the generation that follows from the time of a block's allocation: that time in microseconds.
+    /// Each former time costs a read in the lookups of results that are not found.
+    const MAX_FORMER_TIMES: usize = 4;
+
+    /// Returns the time of a command that was stamped `requested`. It is never before that of the previous command.
+    pub(crate) fn time_of_command(&self, requested: Timestamp) -> Timestamp {
+        // While the clock is behind, a precondition must still see that one change came after another.
+        let is_ticking = requested < self.time && self.level >= Precondition::SINCE;
+        self.time.saturating_add(Duration::from_nanos(is_ticking.into())).max(requested)
+    }
+
+    /// Sets the time back.
+    pub(crate) fn rewind(&mut self, to: Timestamp) {
+        let rewinds = self.rewinds.get_or_insert_default();
+        rewinds.total_nanos = rewinds.total_nanos.saturating_add(self.time.nanos().saturating_sub(to.nanos()));
+        rewinds.former_times.insert(0, self.time);
+        rewinds.former_times.truncate(Self::MAX_FORMER_TIMES);
+        self.time = to;
+    }
+
+    /// Returns a number of nanoseconds that follows `time`, and keeps rising across rewinds.
+    pub(crate) fn stamp_at(&self, time: Timestamp) -> u64 {
+        time.nanos().saturating_add(self.rewinds.as_ref().map_or(0, |rewinds| rewinds.total_nanos))
+    }
+
+    /// Returns the generation that follows from the time of a block's allocation: its stamp in microseconds.
     pub(crate) fn generation_at(&self, time: Timestamp) -> GenStamp {
-        let microseconds = time.nanos() / 1000;
+        let microseconds = self.stamp_at(time) / 1000;
         let is_timed = self.level >= Self::TIMED_GENERATIONS && microseconds > Self::FIRST_REAL_TIME;
         if is_timed { GenStamp::new(microseconds) } else { GenStamp::FIRST }
     }

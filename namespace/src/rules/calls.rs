@@ -6,16 +6,14 @@ use types::Timestamp;
 
 use crate::model::limits::MAX_STEP;
 use crate::model::relay::call_period;
-use crate::model::{CallId, Reply, Rows, View, ViewError, key};
+use crate::model::{CallId, Reply, Rows, View, ViewError, key, rewind};
 use crate::rules::transaction::Transaction;
 
 /// Returns the result that was stored for `time`, or in the period before it.
 pub fn result_of(view: &dyn View, uid: u32, call: CallId, time: Timestamp) -> Result<Option<Reply>, ViewError> {
-    let period = call_period(time);
-    match view.row(&key::call(period, uid, call))? {
-        None => view.row(&key::call(period.saturating_sub(1), uid, call)),
-        found => Ok(found),
-    }
+    let periods = rewind::with_former_times(view, time)?.into_iter().map(call_period);
+    let mut periods = periods.flat_map(|period| [period, period.saturating_sub(1)]);
+    periods.find_map(|period| view.row(&key::call(period, uid, call)).transpose()).transpose()
 }
 
 /// Stores the result of the caller's call at least until `time`.

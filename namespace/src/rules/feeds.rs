@@ -70,7 +70,7 @@ pub(crate) fn find_or_start(txn: &mut Transaction<'_>, directory: InodeId) -> Ou
     let row: DirectoryRow = txn.rows.require(&key::directory(directory))?;
     txn.put_directory(directory, &DirectoryRow { has_feed: Some(true), ..row });
     // Clients of HDFS keep only the number. Starting at the time in microseconds puts it above all numbers of earlier feeds.
-    let first = txn.now.nanos() / 1000;
+    let first = txn.stamp() / 1000;
     let feed = FeedRow {
         id: FeedId::new(txn.next_inode().get()),
         first,

@@ -77,6 +77,15 @@ pub(crate) fn drop_expired(txn: &mut Transaction<'_>) -> Result<(), ViewError> {
     Ok(())
 }
 
+/// Lets all invitations expire now.
+pub(crate) fn expire_invitations(txn: &mut Transaction<'_>) -> Result<(), ViewError> {
+    for (key, value) in txn.rows.page(&key::invitations(), MAX_NODE_KEYS)? {
+        let row: InvitationRow = codec::decode(&key, &value)?;
+        txn.put(key, &InvitationRow { expires: row.expires.min(txn.now), ..row });
+    }
+    Ok(())
+}
+
 pub(crate) fn is_expired(invitation: &InvitationRow, now: Timestamp) -> bool {
     invitation.expires <= now
 }

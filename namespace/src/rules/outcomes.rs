@@ -8,7 +8,7 @@ use std::time::Duration;
 use types::{BlockId, ClusterLevel, Sequence, SessionId, Timestamp};
 
 use crate::model::relay::call_period;
-use crate::model::{CommandOrigin, Reply, ResultRow, Rows, View, ViewError, codec, key};
+use crate::model::{CommandOrigin, Reply, ResultRow, Rows, View, ViewError, codec, key, rewind};
 use crate::rules::results;
 use crate::rules::transaction::Transaction;
 
@@ -72,7 +72,8 @@ pub fn of_replay(view: &dyn View, journal: BlockId) -> Result<Option<Reply>, Vie
 /// Looks a row up in each of the 145 periods that may hold it, newest first.
 fn find(view: &dyn View, key: impl Fn(u32) -> Vec<u8>) -> Result<Option<(u32, Reply)>, ViewError> {
     let now = view.system()?.map_or(Timestamp::EPOCH, |system| system.time);
-    for period in (call_period(now)..=expiry_period(now)).rev() {
+    let times = rewind::with_former_times(view, now)?;
+    for period in times.into_iter().flat_map(|time| (call_period(time)..=expiry_period(time)).rev()) {
         if let Some(reply) = view.row(&key(period))? {
             return Ok(Some((period, reply)));
         }

@@ -1,9 +1,10 @@
 //! Checks the precondition of a request, for every command alike.
 
+use types::Timestamp;
 use types::acl::Acl;
 
 use crate::model::precondition::{ExpectedValue, Precondition};
-use crate::model::{DirectoryRow, Error, InodeBody, Outcome, Rows, key, path};
+use crate::model::{DirectoryRow, Error, FileBody, InodeBody, Outcome, Rows, key, path};
 use crate::rules::resolve;
 use crate::rules::transaction::Transaction;
 
@@ -13,7 +14,7 @@ pub(crate) fn check(txn: &Transaction<'_>, Precondition { place, inode, expected
     let file = if let InodeBody::File(file) = &row.body { Some(file) } else { None };
     // An inode of another kind passes, so that the command reports that.
     let holds = match expected {
-        ExpectedValue::ContentAsOf(time) => file.is_none_or(|file| file.changed_at <= Some(*time)),
+        ExpectedValue::ContentAsOf(time) => file.is_none_or(|file| is_unchanged_since(txn, file, *time)),
         ExpectedValue::MinLength(length) => file.is_none_or(|file| file.length.get() >= *length),
         ExpectedValue::Mode(mode) => row.mode == *mode,
         ExpectedValue::Quota(quota) => {
@@ -24,4 +25,10 @@ pub(crate) fn check(txn: &Transaction<'_>, Precondition { place, inode, expected
         ExpectedValue::DefaultAcl(list) => row.default_acl.as_deref().map(Acl::to_xattr).unwrap_or_default() == **list,
     };
     if holds && row.inode == *inode { Ok(()) } else { Err(Error::ChangedMeanwhile { place: path::show(place) }.into()) }
+}
+
+fn is_unchanged_since(txn: &Transaction<'_>, file: &FileBody, ctime: Timestamp) -> bool {
+    // Times from before a rewind have no order with later ones.
+    let is_unordered = txn.system.rewinds.is_some() && file.changed_at.max(Some(ctime)) > Some(txn.now);
+    if is_unordered { file.ctime == ctime } else { file.changed_at <= Some(ctime) }
 }

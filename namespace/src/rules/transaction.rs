@@ -85,8 +85,9 @@ impl<'a> Transaction<'a> {
             replica_index: None,
             encryption_keys: None,
             feeds: None,
+            rewinds: None,
         });
-        let now = system.time.max(time);
+        let now = system.time_of_command(time);
         Ok(Self::at(view, system, now, session, principal))
     }
 
@@ -222,6 +223,11 @@ impl<'a> Transaction<'a> {
         let is_numbered = writer.is_some() && self.level() >= LeaseGrant::SINCE;
         let grant = is_numbered.then(|| LeaseGrant { number: self.next_inode().get(), start });
         Ok(LeaseRow { writer, grant, ..LeaseRow::new(session) })
+    }
+
+    /// Returns the time of the command as a number that keeps rising when the time is set back.
+    pub(crate) fn stamp(&self) -> u64 {
+        self.system.stamp_at(self.now)
     }
 
     /// Returns the `changed_at` of a file whose content this command changes.

@@ -375,6 +375,8 @@ fn internal_commands() -> Vec<(Command, &'static str)> {
             .into(),
             "RetainReplica",
         ),
+        (RewindTime { to: Timestamp::EPOCH }.into(), "RewindTime"),
+        (RedateRows { limit: 1, grace_nanos: 0 }.into(), "RedateRows"),
         (RecordDescription { block, generation, storage: storage(1) }.into(), "RecordDescription"),
         (ForgetReplica { block, generation, storage: storage(1) }.into(), "ForgetReplica"),
         (AdoptStripe { description: super::golden::stripes::description() }.into(), "AdoptStripe"),

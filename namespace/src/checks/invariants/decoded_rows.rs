@@ -208,6 +208,7 @@ pub(super) fn read(state: &MemoryView) -> DecodedRows {
             b'E' => drop(rows.delegations_below.insert(key.clone())),
             b'H' => drop(rows.holders.insert(SessionId::new(leading_number(key)), decode(key, value))),
             b'P' => drop(decode::<crate::model::policy::PolicyRow>(key, value)),
+            b'8' => drop(decode::<crate::model::rewind::RedatingRow>(key, value)),
             b'X' => drop(decode::<crate::model::incident::IncidentsRow>(key, value)),
             b'R' => drop(decode::<crate::model::backup::BackupsRow>(key, value)),
             b'c' => {

@@ -28,6 +28,18 @@ pub(crate) fn login(key: &PublicKey) -> Vec<u8> {
     tagged(b'6', &[b"k", key.as_bytes()])
 }
 
+pub(crate) fn logins() -> KeyRange {
+    KeyRange::with_prefix(b"6k".to_vec())
+}
+
+/// Returns the public key in a key built by [`login`].
+pub(crate) fn login_of(row_key: &[u8]) -> Result<PublicKey, ViewError> {
+    let mut reader = KeyReader::new(row_key);
+    reader.take::<1>()?;
+    let key = PublicKey::from_bytes(reader.take()?);
+    reader.end(key)
+}
+
 pub(crate) fn login_count(user: &str) -> Vec<u8> {
     tagged(b'6', &[b"n", user.as_bytes()])
 }

@@ -355,7 +355,7 @@ pub(super) fn next_id(txn: &mut Transaction<'_>, bucket: InodeId) -> Result<Vers
     let last = txn.rows.require::<DirectoryRow>(&key::directory(bucket))?.protection().last_version;
     // The ids of lower levels are inode numbers.
     let least = last.map_or(0, |last| last.get() + 1).max(txn.system.next_inode.get());
-    let id = VersionId::new(least.max(txn.now.nanos()));
+    let id = VersionId::new(least.max(txn.stamp()));
     record_id(txn, bucket, id)?;
     Ok(id)
 }

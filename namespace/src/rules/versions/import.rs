@@ -207,7 +207,7 @@ impl TransferredKey {
         let row = match (self.versions.find(&txn.rows, original.id)?, content) {
             (Some(StoredVersion { file: Some((slot, mut row)), history: Some((id, history)), version }), _) => {
                 let lock = merge_locks(version.lock, original.lock, txn.now);
-                let revision = history.revision.max((lock != version.lock).then(|| txn.now.nanos()));
+                let revision = history.revision.max((lock != version.lock).then(|| txn.stamp()));
                 lock::set_version(txn, &mut row, FileVersion { lock, ..original })?;
                 txn.put_entry(slot.directory, &slot.name, &row);
                 txn.put(

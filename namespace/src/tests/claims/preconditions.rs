@@ -12,7 +12,7 @@ pub(super) fn grow(path: &str, length: u64) -> Grow {
 }
 
 /// Returns whether a command with this precondition is applied.
-fn holds(cluster: &TestNamespace, path: &str, inode: InodeId, expected: ExpectedValue) -> bool {
+pub(super) fn holds(cluster: &TestNamespace, path: &str, inode: InodeId, expected: ExpectedValue) -> bool {
     let mut cluster = cluster.clone();
     let precondition = Some(Precondition { place: at(path), inode, expected }.into());
     let request = Request { precondition, ..cluster.request(None, mkdir("/applied")) };
