@@ -23,6 +23,7 @@ pub(crate) mod sign_on;
 pub(crate) mod space;
 pub(crate) mod status;
 pub(crate) mod stripes;
+pub(crate) mod time;
 pub(crate) mod upgrade;
 pub(crate) mod users;
 pub(crate) mod volumes;

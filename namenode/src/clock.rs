@@ -10,7 +10,7 @@ use tracing::warn;
 use types::Timestamp;
 
 use vote::{ClockPair, ClockVote};
-pub(crate) use vote::{ClockSource, ClockStanding};
+pub(crate) use vote::{ClockSource, ClockStanding, TOLERANCE};
 
 const TICK_INTERVAL: Duration = Duration::from_millis(500);
 /// The longest interval between two ticks that counts as running time. The remainder is a pause.

@@ -20,6 +20,7 @@ mod policy;
 mod raft;
 mod reclaim;
 mod report;
+mod rewind_time;
 mod safemode;
 mod scrub;
 mod secrets_key;
@@ -100,6 +101,8 @@ enum AdminCommand {
     Encryption(encryption::EncryptionArgs),
     /// Enter or leave read-only safe mode
     Safemode(safemode::SafemodeArgs),
+    /// Set the time of the cluster back, after most clocks were ahead together
+    RewindTime(rewind_time::RewindTimeArgs),
     /// Add, list, change, disable and remove users
     User(user::UserArgs),
     /// Create, list and revoke access keys
@@ -177,6 +180,7 @@ async fn run_without_session(config: Config, command: AdminCommand) -> Result<()
         AdminCommand::Job(args) => job::run(config, args).await,
         AdminCommand::Class(args) => class::run(config, args).await,
         AdminCommand::Safemode(args) => safemode::run(config, args).await,
+        AdminCommand::RewindTime(args) => rewind_time::run(config, args).await,
         AdminCommand::Undelete(_)
         | AdminCommand::Reclaim(_)
         | AdminCommand::Policy(_)

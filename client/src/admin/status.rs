@@ -78,6 +78,8 @@ pub(crate) struct MemberCondition {
     pub(crate) has_disputed_clock: bool,
     /// The time for which it has led without committing the entries that wait.
     pub(crate) commit_wait: Duration,
+    /// The time by which its state is ahead of its confirmed clock, or zero.
+    pub(crate) time_ahead: Duration,
 }
 
 /// The details of safe mode, in which an operator has made the cluster read-only.
@@ -269,6 +271,7 @@ pub(crate) fn detailed(mut wire: v1::StatusReply) -> Result<DetailedStatus, Faul
         state_damage: Some(std::mem::take(&mut wire.state_damage)).filter(|damage| !damage.is_empty()),
         has_disputed_clock: wire.has_disputed_clock,
         commit_wait: Duration::from_millis(wire.commit_wait_ms),
+        time_ahead: Duration::from_secs(wire.time_ahead_seconds),
     };
     Ok(DetailedStatus { member: status(wire)?, stripes, protection, condition })
 }

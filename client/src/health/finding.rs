@@ -143,6 +143,8 @@ pub enum Cause {
     StalledLog,
     /// The namenodes were reset to an earlier state, so the leader has entered safe mode.
     RolledBack,
+    /// The time of the cluster is ahead of its clocks, and stands still.
+    TimeAhead,
 }
 
 impl Cause {
@@ -213,6 +215,7 @@ impl Cause {
             Self::DamagedState => "damaged state",
             Self::StalledLog => "stalled log",
             Self::RolledBack => "rolled back",
+            Self::TimeAhead => "time ahead",
         }
     }
 }

@@ -79,6 +79,7 @@ impl Assessment {
         self.check_addresses(&mut findings);
         self.check_operator_restrictions(&mut findings);
         self.check_clocks(&mut findings);
+        findings.extend(self.time_ahead());
         self.check_versions(&mut findings);
         self.check_settings(&mut findings);
         self.check_datanodes(&mut findings);

@@ -14,7 +14,7 @@ use tracing::{info, warn};
 use types::{NodeId, Timestamp};
 
 /// The difference up to which two clocks agree.
-const TOLERANCE: Duration = Duration::from_secs(60);
+pub(crate) const TOLERANCE: Duration = Duration::from_secs(60);
 /// The time in which a starting member receives the clocks of all running nodes: two heartbeats.
 const START_WAIT: Duration = Duration::from_secs(2);
 /// A reading is dropped once another node was heard this much later. If all fall silent, their last readings stay.

@@ -190,6 +190,10 @@ impl DueRanges {
         (storage, cursor): (StorageId, Option<&DeletedReplica>),
         limit: usize,
     ) -> Result<Vec<DeletedReplica>, ViewError> {
+        // A due time from before a rewind would pass for one of a longer period.
+        if namespace::rewind::is_redating(state)? {
+            return Ok(Vec::new());
+        }
         let mut replicas = match cursor {
             Some(_) => query::removals(state, storage, cursor, limit)?,
             None => query::due_deletes(state, storage, self.until, limit)?,

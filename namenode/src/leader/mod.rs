@@ -1,8 +1,8 @@
 //! The background tasks of the leader. They expire inactive sessions, recover the files of lost writers, empty the
 //! trash, free removed data, restore missing replicas, and run the jobs of operators.
 //!
-//! 1. Tasks run only while this member leads, and start empty in each term. Work lost with a leader is rediscovered
-//!    from the state.
+//! 1. Tasks run only while this member leads, and start empty in each term and after the time was set back. Work
+//!    lost with a leader is rediscovered from the state.
 //! 2. Every change is a proposal, and proposing it twice is harmless.
 //! 3. No replica is deleted or unlisted at the start of a term (`delete_holdoff`).
 //! 4. A session expires only after it has been inactive for its full timeout *under this leader*, not counting pauses
@@ -78,7 +78,9 @@ pub(crate) struct Leader {
 pub(crate) struct Tenure {
     /// The Raft term, or `None` while this member does not lead.
     term: Option<u64>,
-    /// The number of leadership changes. A lane may miss some of them.
+    /// The sum of the rewinds of the time. Tasks keep times in memory, which a rewind outdates.
+    rewound_nanos: u64,
+    /// The number of changes of the other fields. A lane may miss some of them.
     epoch: u64,
 }
 
@@ -91,7 +93,7 @@ impl Leader {
         // A follower sleeps until `LeaderEvent::LeadershipChanged`.
         let mut timeout = None;
         while let Some(mut events) = RoundEvents::gather(&self.events, timeout) {
-            self.follow_leadership();
+            self.follow_leadership().map_err(|error| error.to_string())?;
             let tenure = shared_tenure.read();
             if *tenure != current_tenure {
                 current_tenure = *tenure;
@@ -109,25 +111,32 @@ impl Leader {
         Ok(())
     }
 
-    /// Resets the status if leadership has changed, and the other lane has not done so.
-    fn follow_leadership(&self) {
-        let current_term = || Some(self.context.raft.leadership()).filter(|raft| raft.serving).map(|raft| raft.term);
-        if self.tenure.read().term == current_term() {
-            return;
+    /// Returns the present tenure, with the epoch of `known`.
+    fn present_tenure(&self, known: Tenure) -> Result<Tenure, ViewError> {
+        let term = Some(self.context.raft.leadership()).filter(|raft| raft.serving).map(|raft| raft.term);
+        Ok(Tenure { term, rewound_nanos: namespace::rewind::total_nanos(&*self.context.store)?, ..known })
+    }
+
+    /// Resets the status if the tenure has changed, and the other lane has not done so.
+    fn follow_leadership(&self) -> Result<(), ViewError> {
+        let known = *self.tenure.read();
+        if self.present_tenure(known)? == known {
+            return Ok(());
         }
         let mut tenure = self.tenure.write();
-        let term = current_term();
-        if tenure.term == term {
-            return;
+        let present = self.present_tenure(*tenure)?;
+        if present == *tenure {
+            return Ok(());
         }
-        *tenure = Tenure { term, epoch: tenure.epoch + 1 };
-        match term {
+        *tenure = Tenure { epoch: tenure.epoch + 1, ..present };
+        match tenure.term {
             Some(term) => {
                 info!(term, "became leader; starting background tasks");
                 self.context.begin_term();
             }
             None => self.context.status.clear(),
         }
+        Ok(())
     }
 
     /// Runs one step of each task. Returns whether any task has more work ready.

@@ -284,6 +284,16 @@ impl v1::admin_server::Admin for AdminService {
         Ok(Response::new(v1::FinalizeUpgradeReply { level: level.get() }))
     }
 
+    async fn rewind_time(
+        &self,
+        request: Request<v1::RewindTimeRequest>,
+    ) -> Result<Response<v1::RewindTimeReply>, Status> {
+        let from = RpcPeer::source_of(&request);
+        let result = super::rewind::run(&self.0).await;
+        let subject = "the time of the cluster".to_owned();
+        self.0.audit_operator(from, request.into_inner().by, "RewindTime", subject, result).await.map(Response::new)
+    }
+
     async fn examine(&self, _: Request<v1::ExamineRequest>) -> Result<Response<v1::ExamineReply>, Status> {
         super::examine::run(&self.0).await.map(Response::new)
     }

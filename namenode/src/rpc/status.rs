@@ -70,6 +70,7 @@ pub(crate) async fn status(service: &ServiceContext) -> Result<v1::StatusReply, 
         state_damage: service.state.store.damage().unwrap_or_default(),
         has_disputed_clock: super::ranking::own_defects(service).has_disputed_clock,
         commit_wait_ms: u64::try_from(raft.commit_wait.as_millis()).unwrap_or(u64::MAX),
+        time_ahead_seconds: super::rewind::lead_of_state(service, totals.time).as_secs(),
     })
 }
 
@@ -85,6 +86,7 @@ struct StateTotals {
     blocks: u64,
     sessions: u64,
     safe_mode: Option<v1::SafeMode>,
+    time: Timestamp,
 }
 
 fn read_totals(store: &StateStore) -> Result<StateTotals, ViewError> {
@@ -107,5 +109,6 @@ fn read_totals(store: &StateStore) -> Result<StateTotals, ViewError> {
         blocks: totals.blocks,
         sessions: totals.sessions,
         safe_mode,
+        time: query::time(&state)?,
     })
 }

@@ -55,6 +55,17 @@ impl Assessment {
         }
     }
 
+    pub(super) fn time_ahead(&self) -> Option<HealthFinding> {
+        let lead = self.conditions.get(&self.facts.leader()?.node)?.time_ahead;
+        let description =
+            format!("the time of the cluster is {} ahead of its clocks", humantime::format_duration(lead));
+        let remedy = "check that the clocks are right now, and set the time back";
+        let finding = HealthFinding::degraded(Cause::TimeAhead, description, remedy)
+            .with_consequence("new files get that date, and removed data is not freed")
+            .with_command("ashlar admin rewind-time");
+        (!lead.is_zero()).then_some(finding)
+    }
+
     pub(super) fn check_versions(&self, findings: &mut Vec<HealthFinding>) {
         let members = self.facts.namenodes.iter().filter_map(|namenode| {
             let diagnostics = self.examined.get(&namenode.address)?;

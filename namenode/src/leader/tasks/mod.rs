@@ -18,6 +18,7 @@ mod node_keys;
 mod open_blocks;
 mod reconciliation;
 pub(super) mod recovery;
+mod redating;
 pub(super) mod repair;
 mod replicas;
 mod sealing;
@@ -133,6 +134,7 @@ impl Lane {
             Self::Bulk => vec![
                 ("reports", Box::new(replicas::ReplicaReports)),
                 ("reconciliation", Box::new(reconciliation::Reconciliation::default())),
+                ("redating", Box::new(redating::Redating::default())),
                 ("calls", Box::new(calls::CallExpiry::new(poll))),
                 ("logins", Box::new(logins::LoginExpiry::new(poll))),
                 ("feeds", Box::new(feeds::FeedRetentionTask::new(poll, settings.removal.feed_space))),

@@ -37,7 +37,7 @@ pub(super) fn permission(method: &str) -> Option<Permission> {
         "Admin/SetPolicy" | "Admin/ControlJob" | "Admin/FinalizeUpgrade" | "Admin/Reclaim" => Superuser,
         "Admin/InviteNode" | "Admin/ExpelNode" | "Admin/CheckStop" | "Admin/Acknowledge" => Superuser,
         "Admin/ListSessions" | "Admin/EndSession" | "Admin/DrainVolume" | "Admin/Reencrypt" => Superuser,
-        "Admin/DefineClass" | "Admin/SetDefaultClass" | "Admin/ScrubStripes" => Superuser,
+        "Admin/DefineClass" | "Admin/SetDefaultClass" | "Admin/ScrubStripes" | "Admin/RewindTime" => Superuser,
         "Admin/ListNamedKeys" | "Admin/ChangeNamedKey" | "Admin/RewrapKeys" | "Admin/CountKeyUses" => Superuser,
 
         "SignOn/Providers" | "SignOn/SignIn" | "SignOn/SignOut" | "SignOn/Identify" => SignIn,
