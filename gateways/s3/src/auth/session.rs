@@ -15,6 +15,7 @@ use crate::auth::snapshot;
 use crate::protocol::presented_token::PresentedToken;
 use crate::protocol::request_details::SessionLabels;
 use crate::protocol::sts::error::StsError;
+use crate::protocol::sts::request::MAX_CREDENTIAL_LIFETIME;
 use crate::protocol::sts::response::IssuedCredentials;
 
 /// The maximum total length of the cached tokens in bytes. A parsed policy is up to 40 times as large as its text.
@@ -30,7 +31,8 @@ pub(crate) struct StsSession {
 
 impl StsSession {
     pub(crate) fn has_expired(&self) -> bool {
-        unix_seconds() >= self.claims.expires
+        // Credentials from a gateway whose clock was far ahead would otherwise last until that date.
+        !(1..=2 * MAX_CREDENTIAL_LIFETIME.as_secs()).contains(&self.claims.expires.saturating_sub(unix_seconds()))
     }
 
     /// Returns whether the session policy depends on the existing tags of an object.
@@ -174,6 +176,18 @@ mod tests {
     fn open(sessions: &StsSessions, access_key: &str, token: Option<&str>) -> Result<(), S3ErrorCode> {
         let token = token.map(|token| PresentedToken(token.to_owned()));
         sessions.open(access_key, token.as_ref()).map(drop).map_err(|error| error.code().clone())
+    }
+
+    #[test]
+    fn credentials_from_a_clock_that_was_far_ahead_count_as_expired() {
+        let longest = MAX_CREDENTIAL_LIFETIME.as_secs();
+        for (remaining, has_expired) in [(0, true), (longest, false), (3 * longest, true)] {
+            let sessions = sessions();
+            let claims = SessionTokenClaims { expires: unix_seconds() + remaining, ..claims() };
+            let IssuedCredentials { access_key, token, .. } = sessions.issue(&claims).expect("issued");
+            let session = sessions.open(&access_key, Some(&PresentedToken(token))).expect("the token is valid");
+            assert_eq!(session.has_expired(), has_expired, "{remaining}");
+        }
     }
 
     #[test]
