@@ -58,7 +58,7 @@ impl Backup {
         &self.1
     }
 
-    /// Returns the next bytes of the backup file, or `None` at its end.
+    /// Returns the next bytes of the backup file, or `None` at its end. They are empty while a large state is still being verified.
     ///
     /// # Errors
     ///

@@ -19,8 +19,12 @@ use crate::state::store::StoreError;
 
 /// The interval at which the checkpoint is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// The timeout for creating the checkpoint, which reads all its rows.
+/// The timeout for creating the checkpoint, without the time for reading all its rows at [`MIN_READ_RATE`].
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(600);
+/// Bytes of tables a second. A busy hard disk is still faster.
+const MIN_READ_RATE: u64 = 2 << 20;
+/// The interval of the empty chunks that keep the client waiting meanwhile. Its timeout is ten minutes.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(300);
 const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) type Chunks = ReceiverStream<Result<v1::BackupChunk, Status>>;
@@ -37,7 +41,13 @@ pub(super) fn start(service: &Arc<ServiceContext>, any_member: bool) -> Result<C
         let started = service.now();
         record_backup(&service, None).await;
         let mut master_keys = service.datanodes.keyring.table().master_keys();
-        let result = match tokio::time::timeout(CHECKPOINT_TIMEOUT, wait_for_checkpoint(&service)).await {
+        let timeout =
+            CHECKPOINT_TIMEOUT + Duration::from_secs(service.state.progress.state_bytes.get() / MIN_READ_RATE);
+        let checkpoint = tokio::select! {
+            checkpoint = tokio::time::timeout(timeout, wait_for_checkpoint(&service)) => checkpoint,
+            () = keep_alive(&chunks) => return,
+        };
+        let result = match checkpoint {
             Ok(Err(reason)) => Err(format!("the state of this namenode is damaged; see ashlar admin doctor: {reason}")),
             Ok(Ok(export)) => {
                 // A rewrap may have run while the checkpoint was created.
@@ -69,6 +79,14 @@ async fn record_backup(service: &ServiceContext, completed: Option<Timestamp>) {
     let recorded = tokio::time::timeout(RECORD_TIMEOUT, jobs::submit(service, RecordBackup { completed }.into())).await;
     if !matches!(recorded, Ok(Ok(_))) {
         info!(?recorded, "the backup is not recorded, so compaction does not retain its blocks");
+    }
+}
+
+/// Sends empty chunks until the client has disconnected.
+async fn keep_alive(chunks: &mpsc::Sender<Result<v1::BackupChunk, Status>>) {
+    while tokio::time::timeout(KEEP_ALIVE_INTERVAL, chunks.closed()).await.is_err() {
+        // A full channel already holds such chunks.
+        let _ = chunks.try_send(Ok(v1::BackupChunk::default()));
     }
 }
 
