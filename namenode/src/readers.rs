@@ -8,14 +8,14 @@ use std::thread::JoinHandle;
 use crate::machine;
 use crate::member::failure::FailureReporter;
 use crate::queue::{self, Receiver, Sender};
-pub(crate) use executor::{QueryBatch, QueryExecutor, QueryResults};
+pub(crate) use executor::{QueryBatch, QueryExecutor, QueryPart, QueryResults, TaggedQuery};
 
 const MAX_THREADS: usize = 32;
 
 /// A job for a reader thread.
 pub(crate) enum ReaderJob {
-    /// Runs a batch of queries against one snapshot.
-    Queries { batch: QueryBatch, on_complete: Box<dyn FnOnce(QueryResults) + Send> },
+    /// Runs a part of a batch of queries against one snapshot.
+    Queries { batch: QueryBatch, on_complete: Box<dyn FnOnce(QueryPart) + Send> },
     /// Stops one thread.
     Stop,
 }
@@ -32,7 +32,7 @@ struct ReaderThread {
 }
 
 impl ReaderPool {
-    /// Starts the threads. Their queue is unbounded, because each stream limits its own requests in flight.
+    /// Starts the threads. Their queue is unbounded, because each stream limits its own jobs.
     pub(crate) fn start(
         executor: &QueryExecutor,
         queue_metrics: &Arc<telemetry::QueueGauge>,
@@ -63,7 +63,7 @@ impl ReaderPool {
 impl ReaderThread {
     fn run(self) -> Result<(), String> {
         while let Ok(ReaderJob::Queries { batch, on_complete }) = self.jobs.recv() {
-            on_complete(self.executor.execute(&batch).map_err(|error| error.to_string())?);
+            on_complete(self.executor.execute(batch).map_err(|error| error.to_string())?);
         }
         Ok(())
     }

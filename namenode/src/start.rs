@@ -106,6 +106,7 @@ pub(crate) fn open(
         progress: progress.clone(),
         datanodes: datanodes.clone(),
         watches: watches.clone(),
+        finished_parts: Arc::default(),
     };
     let (readers, queries) = ReaderPool::start(&executor, &metrics.queues.readers, failures)?;
     let (locks, lock_thread) = LockQueue::new(&metrics.queues.locks);

@@ -2,6 +2,8 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
 use namespace::ancestry::AncestryCache;
 use namespace::command::Principal;
@@ -9,6 +11,7 @@ use namespace::delegation::{Delegation, DelegationGuard};
 use namespace::view::{CachingView, View, ViewError};
 use namespace::{AccessContext, QueryError};
 use proto::v1;
+use proto::v1::reply::Result as ReplyResult;
 use types::{InodeId, SessionId};
 
 use crate::clients::watches::Watches;
@@ -25,11 +28,16 @@ const MAX_DIRECT_QUERIES: usize = 16;
 const DIRECT_CACHED_ROWS: usize = 32;
 /// The size of the row cache on a reader thread.
 const READER_CACHED_ROWS: usize = 256;
+/// The size of the replies and the time at which a reader thread ends a part of a batch, and turns to other streams.
+const PART_BYTES: usize = 1 << 20;
+const PART_TIME: Duration = Duration::from_millis(20);
+
+/// A query with its reply tag and its principal.
+pub(crate) type TaggedQuery = (u64, ClientQuery, Option<Arc<Principal>>);
 
 /// The queries that a client has sent in one message.
 pub(crate) struct QueryBatch {
-    /// Each query with its reply tag and its principal.
-    pub(crate) queries: Vec<(u64, ClientQuery, Option<Arc<Principal>>)>,
+    pub(crate) queries: Vec<TaggedQuery>,
     /// The id of the client's stream.
     pub(crate) stream: u64,
     pub(crate) session: Option<SessionId>,
@@ -42,6 +50,12 @@ pub(crate) struct QueryResults {
     pub(crate) replies: Vec<v1::Reply>,
     /// The tags of the blocked queries, each with the delegations that block it.
     pub(crate) blocked: Vec<(u64, Vec<Delegation>)>,
+}
+
+/// The results of the first queries of a batch, and the remaining queries.
+pub(crate) struct QueryPart {
+    pub(crate) results: QueryResults,
+    pub(crate) remaining: Vec<TaggedQuery>,
 }
 
 /// The outcome of a batch, which has had no effect yet and may be discarded.
@@ -58,15 +72,25 @@ pub(crate) struct QueryExecutor {
     pub(crate) progress: Arc<RaftProgress>,
     pub(crate) datanodes: Arc<DatanodeRegistry>,
     pub(crate) watches: Arc<Watches>,
+    /// The number of parts that the reader threads have finished.
+    pub(crate) finished_parts: Arc<AtomicU64>,
 }
 
 impl QueryExecutor {
-    /// Answers a batch, and waits for the disk if necessary.
-    pub(super) fn execute(&self, batch: &QueryBatch) -> Result<QueryResults, ViewError> {
+    /// Answers at least the first query of a batch, and waits for the disk if necessary.
+    pub(super) fn execute(&self, mut batch: QueryBatch) -> Result<QueryPart, ViewError> {
         let applied = self.progress.applied.get();
         let state = self.store.state();
-        let evaluated = self.evaluate(batch, applied, &state.snapshot(), READER_CACHED_ROWS)?;
-        Ok(self.finish(batch, evaluated))
+        let deadline = Instant::now() + PART_TIME;
+        let mut bytes = 0;
+        let is_full = |reply: &ReplyResult| {
+            bytes += reply.encoded_len();
+            bytes >= PART_BYTES || Instant::now() >= deadline
+        };
+        let evaluated = self.evaluate(&batch, applied, &state.snapshot(), READER_CACHED_ROWS, is_full)?;
+        let results = self.finish(&batch, evaluated);
+        self.finished_parts.fetch_add(1, Ordering::Relaxed);
+        Ok(QueryPart { remaining: batch.queries.split_off(results.replies.len() + results.blocked.len()), results })
     }
 
     /// Answers a small batch from memory. Returns `None`, without any effect, if a reader thread must answer it.
@@ -78,19 +102,21 @@ impl QueryExecutor {
         let state = self.store.state();
         let snapshot = state.bounded_snapshot();
         // A damaged row or a panic recurs on the reader thread, which reports it as a failure of this member.
-        match catch_unwind(AssertUnwindSafe(|| self.evaluate(batch, applied, &snapshot, DIRECT_CACHED_ROWS))) {
+        match catch_unwind(AssertUnwindSafe(|| self.evaluate(batch, applied, &snapshot, DIRECT_CACHED_ROWS, |_| false)))
+        {
             Ok(Ok(evaluated)) if !snapshot.has_failed() => Some(self.finish(batch, evaluated)),
             _ => None,
         }
     }
 
-    /// Computes the replies. `applied` must be read before the snapshot is taken, which then includes that index.
+    /// Computes the replies, until one of them makes `is_full` true. `applied` must be read before the snapshot is taken, which then includes that index.
     fn evaluate(
         &self,
         batch: &QueryBatch,
         applied: u64,
         snapshot: &dyn View,
         cached_rows: usize,
+        mut is_full: impl FnMut(&ReplyResult) -> bool,
     ) -> Result<EvaluatedQueries, ViewError> {
         let committed = &RowCache::new(snapshot, cached_rows);
         let session = batch.session;
@@ -109,10 +135,11 @@ impl QueryExecutor {
                     if let ClientQuery::Watch(watch) = query {
                         evaluated.refused_watches.push(watch.inode);
                     }
-                    v1::reply::Result::Error(wire::refusal(&error))
+                    ReplyResult::Error(wire::refusal(&error))
                 }
                 Err(QueryError::View(error)) => return Err(error),
             };
+            let is_last = is_full(&result);
             let delegations = guard.conflicts(session, &[])?;
             if delegations.is_empty() {
                 evaluated.results.replies.push(v1::Reply { tag: *tag, applied, result: Some(result) });
@@ -120,6 +147,9 @@ impl QueryExecutor {
                 // The next query must read these directories again to find the conflict.
                 ancestry.clear();
                 evaluated.results.blocked.push((*tag, delegations));
+            }
+            if is_last {
+                break;
             }
         }
         Ok(evaluated)

@@ -10,10 +10,12 @@ mod decode;
 mod delegations;
 mod encryption;
 mod feed_waits;
+mod progress;
+mod reads;
 mod replies;
 mod requests;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -28,16 +30,17 @@ use proto::v1::metadata_server;
 use proto::{MessageStream, v1};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinSet;
+use tokio::time::MissedTickBehavior;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status, Streaming};
 use tracing::debug;
 use types::{BlockId, ClusterLevel, SessionId, StorageId};
 
+use self::progress::{MemberProgress, PROGRESS_INTERVAL};
 use super::ServiceContext;
 use super::access::Requester;
 use crate::audit::{AuditRecord, AuditSource};
-use crate::queries::ClientQuery;
-use crate::readers::{QueryBatch, QueryResults, ReaderJob};
+use crate::readers::{QueryPart, QueryResults, TaggedQuery};
 use crate::rpc::peer::RpcPeer;
 use crate::state::raft::{EntryRequests, Leadership, ProposalResults, RaftRefusal};
 use crate::wire::{self, AuditedChange, RequestRefusal};
@@ -50,9 +53,6 @@ const KEY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Sessions have owners from this level on.
 const SESSION_OWNERS: ClusterLevel = ClusterLevel::new(2);
-
-/// A query with its reply tag and its principal.
-type TaggedQuery = (u64, ClientQuery, Option<Arc<Principal>>);
 
 pub(super) struct MetadataService(pub(super) Arc<ServiceContext>);
 
@@ -101,9 +101,17 @@ impl MetadataService {
 
 /// A result that another thread sends to the stream's task. Their number is bounded by the operations in flight.
 enum StreamCompletion {
-    Updates { tags: Vec<u64>, result: Result<ProposalResults, RaftRefusal> },
+    Updates {
+        tags: Vec<u64>,
+        result: Result<ProposalResults, RaftRefusal>,
+    },
     Reads(QueryResults),
-    ReadsRefused { tags: Vec<u64>, refusal: RaftRefusal },
+    /// The result of a job of the reader threads. `ReadsRefused` also ends one.
+    QueryPart(QueryPart),
+    ReadsRefused {
+        tags: Vec<u64>,
+        refusal: RaftRefusal,
+    },
 }
 
 /// An operation that has no reply yet.
@@ -176,6 +184,13 @@ struct InFlightOperations {
     audit_records: Vec<AuditRecord>,
     /// The queries that wait for an event.
     feed_waits: JoinSet<TaggedQuery>,
+    /// The queries that wait for a job of the reader threads. They are dropped with the stream.
+    waiting_queries: VecDeque<TaggedQuery>,
+    reader_jobs: usize,
+    /// Each proposal holds a clone until it completes.
+    proposals: Arc<()>,
+    /// The progress of this member at the last check, unless a reply was sent since.
+    progress_while_silent: Option<MemberProgress>,
 }
 
 impl ClientStream {
@@ -276,11 +291,14 @@ impl ClientStream {
 
     async fn serve(&mut self) -> StreamEnd {
         let mut key_checks = tokio::time::interval(KEY_CHECK_INTERVAL);
+        let mut progress_checks = tokio::time::interval(PROGRESS_INTERVAL);
+        progress_checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let has_key = self.identity.requester.has_key();
         loop {
             let result = tokio::select! {
                 () = self.service.lifetime.stop.cancelled() => Err(StreamEnd::NotLeader),
                 _ = key_checks.tick(), if has_key => self.check_key(),
+                _ = progress_checks.tick(), if self.is_waiting() => self.report_progress().await,
                 () = self.changed.notified() => self.send_changes().await,
                 Some(query) = self.work.feed_waits.join_next() => self.resume_feed_read(query).await,
                 changed = self.leadership.changed() => self.check_leadership(changed.is_ok()),
@@ -360,52 +378,13 @@ impl ClientStream {
         for requests in EntryRequests::split(requests) {
             let tags = all_tags.by_ref().take(requests.as_slice().len()).collect();
             let completion_tx = self.channel.completion_tx.clone();
-            // The send fails only if the stream has ended.
-            self.service.state.raft.propose(
-                requests,
-                Box::new(move |result| drop(completion_tx.send(StreamCompletion::Updates { tags, result }))),
-            );
+            let proposal = self.work.proposals.clone();
+            let on_complete = move |result| {
+                drop(proposal);
+                // The send fails only if the stream has ended.
+                let _ = completion_tx.send(StreamCompletion::Updates { tags, result });
+            };
+            self.service.state.raft.propose(requests, Box::new(on_complete));
         }
-    }
-
-    /// Answers queries on this task if possible. Otherwise their results arrive as a completion.
-    ///
-    /// Their watches must be registered already. The state that is read then includes every entry which the apply
-    /// thread has executed without seeing them.
-    fn read(&self, queries: Vec<TaggedQuery>) -> Option<QueryResults> {
-        if queries.is_empty() {
-            return None;
-        }
-        let state = &self.service.state;
-        let batch = QueryBatch {
-            queries,
-            stream: self.stream_id,
-            session: self.identity.session,
-            supports_encryption: self.supports_encryption(),
-        };
-        let is_permitted = state.raft.permits_read();
-        if is_permitted && let Some(results) = state.executor.try_execute(&batch) {
-            self.service.metrics.direct_queries.inc_by(batch.queries.len() as u64);
-            return Some(results);
-        }
-        let completion_tx = self.channel.completion_tx.clone();
-        let jobs = state.readers.clone();
-        let submit = move |confirmation| match confirmation {
-            Ok(()) => {
-                let on_complete = Box::new(move |results| drop(completion_tx.send(StreamCompletion::Reads(results))));
-                // The readers outlive all streams.
-                let _ = jobs.send(ReaderJob::Queries { batch, on_complete });
-            }
-            Err(refusal) => {
-                let tags = batch.queries.into_iter().map(|(tag, _, _)| tag).collect();
-                let _ = completion_tx.send(StreamCompletion::ReadsRefused { tags, refusal });
-            }
-        };
-        if is_permitted {
-            submit(Ok(()));
-        } else {
-            state.raft.read(Box::new(move |result| submit(result.map(drop))));
-        }
-        None
     }
 }

@@ -11,6 +11,7 @@ use types::Code;
 
 use super::{ClientStream, PendingOperation, StreamCompletion, StreamEnd};
 use crate::audit::AuditRecord;
+use crate::readers::QueryPart;
 use crate::rpc::jobs::NOT_FINALIZED;
 use crate::state::raft::{ProposalResults, RaftRefusal};
 use crate::wire;
@@ -42,6 +43,8 @@ impl ClientStream {
             }
         }
         self.work.in_flight = self.work.in_flight.saturating_sub(replies.len());
+        self.work.progress_while_silent = None;
+        self.start_waiting_queries();
         self.reply(replies).await?;
         stream_status
     }
@@ -51,7 +54,14 @@ impl ClientStream {
         completion: StreamCompletion,
         replies: &mut Vec<v1::Reply>,
     ) -> Result<(), StreamEnd> {
+        if matches!(completion, StreamCompletion::ReadsRefused { .. }) {
+            self.end_reader_job(Vec::new());
+        }
         match completion {
+            StreamCompletion::QueryPart(QueryPart { results, remaining }) => {
+                self.end_reader_job(remaining);
+                self.collect(StreamCompletion::Reads(results), replies)?;
+            }
             StreamCompletion::Reads(results) => {
                 replies.extend(results.replies);
                 replies
