@@ -43,7 +43,7 @@ fn main() -> ExitCode {
     let arguments = CliArgs::parse_from(mount::helper_arguments(std::env::args_os().collect()));
     // `login` starts a browser, which would inherit the limit.
     if !matches!(arguments.command, CliCommand::Login(_)) {
-        base::descriptors::raise_limit();
+        descriptors::claim_all();
     }
     #[cfg(feature = "servers")]
     if matches!(arguments.command, CliCommand::S3(_) | CliCommand::Hdfs(_)) {

@@ -130,7 +130,6 @@ impl Namenode {
             .map_err(|source| NamenodeStartError::Resolve { address: config.address().clone(), source })?;
         let bind_result = tls::Listener::bind(&addresses).await;
         let listener = bind_result.map_err(|(address, source)| NamenodeStartError::Bind { address, source })?;
-        let listener = listener.with_descriptor_ceiling(machine::descriptors_for_connections());
         let address = listener.local_addr()?;
         let metrics = NamenodeMetrics::new(registry);
         let failures = FailureReporter::new();

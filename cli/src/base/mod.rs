@@ -2,7 +2,6 @@
 
 pub(crate) mod accounts;
 pub(crate) mod confirm;
-pub(crate) mod descriptors;
 pub(crate) mod exit;
 pub(crate) mod failures;
 pub(crate) mod logging;

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use http_listener::{HttpLimits, Networks, TlsSettings};
+use http_listener::{DescriptorUse, HttpLimits, Networks, TlsSettings};
 use serde::{Deserialize, Serialize};
 
 use crate::principals::PrincipalMap;
@@ -136,7 +136,13 @@ impl KerberosSettings {
 impl HdfsSettings {
     pub(crate) fn limits(&self) -> HttpLimits {
         let &Self { connections, connections_per_address, header_timeout, idle_timeout, .. } = self;
-        HttpLimits { connections, connections_per_address, header_timeout, idle_timeout }
+        HttpLimits {
+            connections,
+            connections_per_address,
+            header_timeout,
+            idle_timeout,
+            descriptors: DescriptorUse::Client,
+        }
     }
 
     /// Resolves relative paths against `base`.

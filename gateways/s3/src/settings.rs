@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use http_listener::{HttpLimits, Networks, TlsSettings};
+use http_listener::{DescriptorUse, HttpLimits, Networks, TlsSettings};
 use serde::{Deserialize, Serialize};
 use types::ByteSize;
 
@@ -59,7 +59,13 @@ pub struct S3Settings {
 impl S3Settings {
     pub(crate) fn limits(&self) -> HttpLimits {
         let &Self { connections, connections_per_address, header_timeout, idle_timeout, .. } = self;
-        HttpLimits { connections, connections_per_address, header_timeout, idle_timeout }
+        HttpLimits {
+            connections,
+            connections_per_address,
+            header_timeout,
+            idle_timeout,
+            descriptors: DescriptorUse::Client,
+        }
     }
 
     /// Rejects limits that are out of range, and a non-loopback address without `tls` or `plain_from`.

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use http_listener::{HttpLimits, Networks, TlsSettings};
+use http_listener::{DescriptorUse, HttpLimits, Networks, TlsSettings};
 use serde::{Deserialize, Serialize};
 
 /// The settings of the HTTP server. Every field has a default, and unknown keys are rejected.
@@ -77,7 +77,13 @@ impl HttpSettings {
 
     pub(crate) fn limits(&self) -> HttpLimits {
         let &Self { connections, connections_per_address, header_timeout, idle_timeout, .. } = self;
-        HttpLimits { connections, connections_per_address, header_timeout, idle_timeout }
+        HttpLimits {
+            connections,
+            connections_per_address,
+            header_timeout,
+            idle_timeout,
+            descriptors: DescriptorUse::Cluster,
+        }
     }
 }
 

@@ -50,6 +50,7 @@ use crate::interim::{InterimRequest, InterimStream};
 
 pub use certificate::{TlsError, TlsSettings};
 pub use credentials::basic_credentials;
+pub use descriptors::DescriptorUse;
 pub use networks::Networks;
 pub use pace::{BodyError, MinBodyRate, PacedBody};
 pub use peer::{HttpPeer, TlsSession, authority, is_forwarded};
@@ -81,6 +82,8 @@ pub struct HttpLimits {
     pub header_timeout: Duration,
     /// The time allowed without a byte in either direction.
     pub idle_timeout: Duration,
+    /// The share of descriptors beyond which further connections wait.
+    pub descriptors: DescriptorUse,
 }
 
 /// The metrics of a server's connections and certificate.
@@ -125,13 +128,17 @@ pub async fn accept<F>(
 ) where
     F: Future<Output = ()> + Send + 'static,
 {
+    descriptors::lengthen_queue(&listener);
     let permits = Arc::new(Semaphore::new(limits.connections));
     let limiter = AddressLimiter::new(limits.connections_per_address);
     let tracker = TaskTracker::new();
     loop {
         let incoming = async {
             let permit = Arc::clone(&permits).acquire_owned().await.expect("the semaphore is never closed");
-            (permit, listener.accept().await)
+            match limits.descriptors.check() {
+                Ok(()) => (permit, listener.accept().await),
+                Err(error) => (permit, Err(error)),
+            }
         };
         let (permit, incoming) = tokio::select! {
             () = stop.cancelled() => break,

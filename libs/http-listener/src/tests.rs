@@ -7,6 +7,7 @@ use tokio::task::JoinHandle;
 use super::*;
 
 const LIMITS: HttpLimits = HttpLimits {
+    descriptors: DescriptorUse::Client,
     connections: 8,
     connections_per_address: 2,
     header_timeout: Duration::from_secs(60),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use descriptors::DescriptorUse;
 use nonpoison::{Mutex, MutexGuard};
 use tokio::time::Instant;
 use tracing::{debug, info};
@@ -72,12 +73,16 @@ impl LocalReplicas {
             return Ok(cached_file);
         }
         let socket = replica.socket.as_ref().ok_or(LocalError::Protocol("it has no local socket"))?;
+        DescriptorUse::Cluster.check().map_err(LocalError::Socket)?;
         let token = block.token.clone();
         let request = OpenLocal { block: block.block, generation: block.generation, storage, token };
         let timeout = client.0.config.connect_timeout.min(OPEN_TIMEOUT);
         let file =
             Arc::new(local::open(socket, client.0.metadata.cluster(), request, block.key.clone(), timeout).await?);
-        self.state().insert(key, Arc::clone(&file));
+        // The limit for one file does not bound a process that has many files open.
+        if DescriptorUse::Cache.has_room() {
+            self.state().insert(key, Arc::clone(&file));
+        }
         Ok(file)
     }
 

@@ -155,6 +155,7 @@ mod tests {
     use super::*;
 
     const LIMITS: HttpLimits = HttpLimits {
+        descriptors: http_listener::DescriptorUse::Client,
         connections: 1,
         connections_per_address: 1,
         header_timeout: Duration::from_secs(60),

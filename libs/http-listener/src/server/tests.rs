@@ -12,6 +12,7 @@ use super::*;
 use crate::TlsSettings;
 
 const LIMITS: HttpLimits = HttpLimits {
+    descriptors: crate::DescriptorUse::Client,
     connections: 8,
     connections_per_address: 8,
     header_timeout: Duration::from_secs(5),
