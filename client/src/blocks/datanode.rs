@@ -9,10 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use descriptors::DescriptorUse;
 use futures::FutureExt as _;
 use nonpoison::{Mutex, MutexGuard};
 use tls::{Connector, DataStream, PublicKey};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use transfer::frame::{HEADER, Header, MAX_BODY, decode_body};
 use transfer::message::Hello;
@@ -38,6 +40,11 @@ const HEADER_READ_BYTES: usize = 8 << 10;
 const LARGE_BODY_BYTES: usize = 64 << 10;
 /// The number of buffers that each buffer pool retains.
 const POOLED_BUFFERS: usize = 16;
+/// The longest wait for a descriptor. It is shorter than the time after which a writer blames the datanode.
+const DESCRIPTOR_TIMEOUT: Duration = Duration::from_secs(1);
+const DESCRIPTOR_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The number of writers that retry at a time while datanodes are busy. Each attempt costs two commands and a connection.
+const RETRYING_WRITERS: usize = 32;
 
 /// An error that makes a data connection unusable.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -54,6 +61,8 @@ pub(crate) enum LinkError {
     Refused(Failed),
     #[error("unexpected reply to the handshake")]
     Handshake,
+    #[error("this process cannot open a connection: {0}")]
+    NoDescriptors(String),
 }
 
 impl LinkError {
@@ -64,6 +73,7 @@ impl LinkError {
             Self::Silent(_) => Code::TimedOut,
             Self::Refused(failure) => failure.code,
             Self::Handshake => Code::Incompatible,
+            Self::NoDescriptors(_) => Code::Busy,
             Self::Connect(_) | Self::Lost(_) => Code::Io,
         }
     }
@@ -189,6 +199,8 @@ pub(crate) struct DatanodePool {
     idle: Mutex<HashMap<SocketAddr, Vec<(Instant, DataConnection)>>>,
     stats: Mutex<DatanodeStatsTracker>,
     write_failures: Mutex<WriteFailures>,
+    /// The queue of the writers that have found a datanode busy.
+    pub(crate) retry_turns: Semaphore,
 }
 
 /// A guard that counts a read toward the load of its datanode until it is dropped.
@@ -234,14 +246,24 @@ impl DatanodePool {
             idle,
             stats,
             write_failures: Mutex::default(),
+            retry_turns: Semaphore::new(RETRYING_WRITERS),
         }
     }
 
-    /// Returns an idle connection to `hop`, or opens a new one.
+    /// Returns an idle connection to `hop`, or opens a new one. Waits briefly if the process is out of descriptors.
     pub(crate) async fn connection(&self, hop: &Hop) -> Result<DataConnection, LinkError> {
-        match self.take_idle(hop) {
-            Some(connection) => Ok(connection),
-            None => self.connect_new(hop).await,
+        let mut waited = Duration::ZERO;
+        loop {
+            if let Some(connection) = self.take_idle(hop) {
+                return Ok(connection);
+            }
+            match DescriptorUse::Cluster.check() {
+                Ok(()) => return self.connect_new(hop).await,
+                Err(error) if waited >= DESCRIPTOR_TIMEOUT => return Err(LinkError::NoDescriptors(error.to_string())),
+                Err(_) => self.idle().clear(),
+            }
+            tokio::time::sleep(DESCRIPTOR_POLL_INTERVAL).await;
+            waited += DESCRIPTOR_POLL_INTERVAL;
         }
     }
 
@@ -292,8 +314,16 @@ impl DatanodePool {
 
     /// Records that a datanode has failed in a write. New blocks avoid it, even if it serves a read meanwhile.
     pub(crate) fn record_write_failure(&self, hop: &Hop, code: Code) {
-        self.suspect(hop.address);
+        if code != Code::Busy {
+            self.suspect(hop.address);
+        }
         self.write_failures.lock().record(hop.node, code, Instant::now());
+    }
+
+    /// Records that these datanodes have accepted a write.
+    pub(crate) fn record_write_start(&self, hops: &[Hop]) {
+        let mut failures = self.write_failures.lock();
+        hops.iter().for_each(|hop| failures.clear_busy(hop.node));
     }
 
     /// Returns the exclusions for the next block of a write that began at `since`.

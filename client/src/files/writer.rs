@@ -8,6 +8,7 @@ mod file;
 mod journal;
 mod pipeline;
 mod recovery;
+mod setup_attempts;
 mod spares;
 mod whole_block;
 

@@ -39,7 +39,7 @@ impl ReplicaError {
     /// Returns whether the error concerns the whole datanode rather than one replica.
     pub(super) fn is_node_failure(&self) -> bool {
         match self {
-            Self::Link(_) => true,
+            Self::Link(error) => !matches!(error, LinkError::NoDescriptors(_)),
             Self::Read(ReadError::Failed(_) | ReadError::Short { .. } | ReadError::Corrupt(_)) => false,
             Self::Read(ReadError::Protocol { .. }) => true,
         }

@@ -11,13 +11,14 @@ use proto::v1;
 use proto::v1::op::Kind as Op;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
-use tracing::{info, warn};
+use tracing::warn;
 use transfer::Buffer;
 use types::{Code, Reason, Timestamp};
 
-use super::allocation::{PLACEMENT_RETRY_INTERVAL, PLACEMENT_TIMEOUT, allocate};
+use super::allocation::{PLACEMENT_TIMEOUT, allocate};
 use super::closed_file::{CloseMode, ClosedFile};
 use super::pipeline::{Pipeline, PipelineError, PipelineSettings};
+use super::setup_attempts::SetupAttempts;
 use crate::blocks::cipher::{BlockEncryptor, WritableBlock};
 use crate::client::Client;
 use crate::metadata::open_blocks::OpenBlockRegistration;
@@ -29,11 +30,6 @@ use crate::model::wire;
 const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval at which the writer checks whether a block with too few replicas has been repaired.
 const REPAIR_POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// The number of consecutive failed pipeline setups after which the writer pauses between attempts.
-pub(super) const SETUPS_BEFORE_BACKOFF: usize = 8;
-/// The time for which pipeline setup is retried. By then the namenode has detected any number of lost datanodes, and
-/// chooses others.
-const SETUP_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The longest wait for the leader to confirm the session of a writer that has failed.
 const SESSION_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -417,8 +413,9 @@ impl FileTask {
     }
 
     async fn new_pipeline(&mut self) -> Result<(Pipeline, BlockEncryptor), Fault> {
-        let mut failed_setups = 0;
-        let started_at = Instant::now();
+        let client = self.client.clone();
+        let timeout = self.has_finished_block.then_some(REPLACEMENT_TIMEOUT);
+        let mut attempts = SetupAttempts::begin(&client, self.settings.min_replicas, timeout).await;
         loop {
             let WritableBlock { new: new_block, encryptor } = match self.first_block.take() {
                 Some(first_block) => first_block,
@@ -435,23 +432,8 @@ impl FileTask {
                 Ok(pipeline) => return Ok((pipeline, encryptor)),
                 Err(PipelineError::Fault(fault)) => return Err(fault),
                 Err(PipelineError::Setup(failure)) => {
-                    info!(%block, reason = %failure, "cannot set up a pipeline; trying other datanodes");
                     self.abandon_block(block).await?;
-                    failed_setups += 1;
-                    let timeout =
-                        if self.has_finished_block { REPLACEMENT_TIMEOUT } else { setup_timeout(&self.client) };
-                    if failed_setups >= SETUPS_BEFORE_BACKOFF && started_at.elapsed() >= timeout {
-                        let min_replicas = self.settings.min_replicas;
-                        return Err(Fault::PipelineLost {
-                            block,
-                            left: target_count.saturating_sub(1),
-                            wanted: min_replicas,
-                            failed: Box::new(failure),
-                        });
-                    }
-                    if failed_setups >= SETUPS_BEFORE_BACKOFF {
-                        tokio::time::sleep(PLACEMENT_RETRY_INTERVAL).await;
-                    }
+                    attempts.retry(block, target_count, failure).await?;
                 }
             }
         }
@@ -496,11 +478,6 @@ impl FileTask {
     async fn call(&mut self, op: Op) -> Result<v1::reply::Result, Fault> {
         self.client.0.metadata.call(op, Scope::Lease(self.settings.session)).await.map(|(result, _)| result)
     }
-}
-
-/// Returns the time for which a writer without stored data retries pipeline setup.
-pub(super) fn setup_timeout(client: &Client) -> Duration {
-    SETUP_TIMEOUT.min(client.0.config.op_timeout)
 }
 
 /// Returns whether a refusal to add a block can end without any action of the writer.

@@ -358,7 +358,10 @@ impl Pipeline {
             match transfer::frame::decode(connection.parts().1) {
                 Ok(None) => break,
                 Ok(Some(Frame::Control(control))) => {
-                    self.ready |= control == Control::Ready;
+                    if control == Control::Ready {
+                        self.ready = true;
+                        self.client.0.datanodes.record_write_start(&self.hops);
+                    }
                     if let Control::Alive(alive) = &control {
                         self.store_time = alive.store_times.first().map(|time| Duration::from_micros((*time).into()));
                     }
@@ -529,7 +532,9 @@ impl Pipeline {
     /// Records the failure of a hop, so that new blocks and reads prefer other datanodes.
     pub(super) fn exclude(&self, failure: &Failed) {
         let Some(hop) = self.hops.iter().find(|hop| hop.storage == failure.storage) else { return };
-        info!(block = %self.block, node = %hop.node, reason = %failure, "a datanode failed in a pipeline");
+        if failure.code != Code::Busy {
+            info!(block = %self.block, node = %hop.node, reason = %failure, "a datanode failed in a pipeline");
+        }
         self.client.0.datanodes.record_write_failure(hop, failure.code);
     }
 }

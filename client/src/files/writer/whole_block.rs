@@ -3,16 +3,14 @@
 use bytes::Bytes;
 use proto::v1;
 use tokio::time::Instant;
-use tracing::info;
 use transfer::DurabilityLevel;
 use transfer::frame::MAX_DATA;
 use transfer::message::MAX_BLOCK;
 use types::{ByteSize, Code, NodeId, Reason, Rejection};
 
-use super::allocation::PLACEMENT_RETRY_INTERVAL;
 use super::fan_out::FanOut;
-use super::file::{SETUPS_BEFORE_BACKOFF, setup_timeout};
 use super::pipeline::{FinishedBlock, Pipeline, PipelineError, PipelineSettings};
+use super::setup_attempts::SetupAttempts;
 use super::spares::{AllocatedBlock, allocate_one};
 use crate::boxed;
 use crate::client::Client;
@@ -69,8 +67,7 @@ pub(crate) async fn store(
     }
     let min_replicas = usize::from(client.defaults().min_replicas.min(copies.replication).max(1));
     let started_at = Instant::now();
-    let mut failures = 0;
-    let mut first_failure = None;
+    let mut attempts = SetupAttempts::begin(client, min_replicas, None).await;
     loop {
         let mut allocation = take_block(client, copies, started_at).await?;
         let settings = PipelineSettings {
@@ -89,21 +86,8 @@ pub(crate) async fn store(
             Ok(finished) => return Ok(StoredBlock { allocation, finished }),
             Err(PipelineError::Fault(fault)) => return Err(fault),
             Err(PipelineError::Setup(failure)) => {
-                info!(%block, reason = %failure, "a pipeline failed; writing another block");
-                failures += 1;
-                let first_failure = *first_failure.get_or_insert_with(Instant::now);
-                if failures >= SETUPS_BEFORE_BACKOFF && first_failure.elapsed() >= setup_timeout(client) {
-                    let survivors = target_count.saturating_sub(1);
-                    return Err(Fault::PipelineLost {
-                        block,
-                        left: survivors,
-                        wanted: min_replicas,
-                        failed: Box::new(failure),
-                    });
-                }
-                if failures >= SETUPS_BEFORE_BACKOFF {
-                    tokio::time::sleep(PLACEMENT_RETRY_INTERVAL).await;
-                }
+                drop(allocation);
+                attempts.retry(block, target_count, failure).await?;
             }
         }
     }
