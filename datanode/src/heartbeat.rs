@@ -224,6 +224,7 @@ impl HeartbeatSender {
             reads: Some(self.node.client_reads.to_wire()),
             writes: Some(self.node.client_writes.to_wire()),
             stopping: false,
+            busy_ms: self.node.budget.refusals.millis(std::time::Instant::now()),
             log_position: self.node.log_position.to_wire(),
             suspects: content.suspects.clone(),
             interval_ms: u64::try_from(self.node.settings.heartbeat.as_millis()).unwrap_or(u64::MAX),

@@ -10,6 +10,7 @@
 
 mod advertise;
 mod boot;
+mod budget;
 mod coding;
 mod connection;
 mod copy;

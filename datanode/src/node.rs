@@ -16,6 +16,7 @@ use types::inventory::Bucket;
 use types::storage_class::Medium;
 use types::{BlockId, ClusterId, GenStamp, NodeId, StorageId, Term};
 
+use crate::budget::ConnectionBudget;
 use crate::connection::PeerPool;
 use crate::foreground::LatencyCounters;
 use crate::log_position::KnownLogPosition;
@@ -51,6 +52,7 @@ pub(crate) struct NodeContext {
     pub(crate) buffers: Buffers,
     pub(crate) memory: Arc<MemoryMonitor>,
     pub(crate) peers: PeerPool,
+    pub(crate) budget: ConnectionBudget,
     /// Limits the threads of writers that sync often.
     pub(crate) sync_threads: Arc<Semaphore>,
     /// Limits the copies whose order specifies a rate.
@@ -191,6 +193,7 @@ impl NodeContext {
             decode_slots: DecodeSlots::new(settings.max_decodes),
             stream_slots: DecodeSlots::new(settings.max_decodes.div_ceil(2)),
             suspects: Arc::default(),
+            budget: ConnectionBudget::new(settings.max_connections),
             settings,
             instance,
             address: Mutex::new(address),

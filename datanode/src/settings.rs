@@ -51,7 +51,8 @@ pub struct DatanodeSettings {
     pub direct_writes: bool,
     /// Whether the first replica of a new block uses the page cache despite `direct_writes`, while memory is plentiful.
     pub cache_new_blocks: bool,
-    /// The maximum number of concurrent connections. At the limit an idle one is closed, or else new ones wait.
+    /// The maximum number of connections that write. An eighth more are accepted, for readers and repair. Beyond that an idle
+    /// one is closed, or else new ones wait.
     pub max_connections: usize,
     /// The time after which a connection without a request is closed.
     #[serde(with = "types::duration")]

@@ -38,6 +38,8 @@ pub(crate) struct HeartbeatReport<'a> {
     pub(crate) interval: Duration,
     /// Whether the process is shutting down gracefully.
     pub(crate) stopping: bool,
+    /// The time for which it has kept refusing new writes.
+    pub(crate) busy_ms: u64,
 }
 
 /// The current symptoms of one datanode.
@@ -69,6 +71,7 @@ struct DatanodeHistory {
     pauses: VecDeque<(Instant, Duration)>,
     returns: VecDeque<Instant>,
     unreachable: Vec<(SocketAddr, String)>,
+    busy_ms: u64,
 }
 
 #[derive(Debug)]
@@ -104,7 +107,7 @@ impl HeartbeatDiagnostics {
         let Some(history) = histories.get_mut(&node) else {
             let pauses = VecDeque::new();
             let returns = VecDeque::new();
-            let HeartbeatReport { instance, level, stopping: stopped, .. } = report;
+            let HeartbeatReport { instance, level, stopping: stopped, busy_ms, .. } = report;
             let history = DatanodeHistory {
                 last_heartbeat: now,
                 instance,
@@ -115,6 +118,7 @@ impl HeartbeatDiagnostics {
                 pauses,
                 returns,
                 unreachable,
+                busy_ms,
             };
             histories.insert(node, history);
             return;
@@ -145,6 +149,12 @@ impl HeartbeatDiagnostics {
         history.version = version;
         history.level = report.level;
         history.unreachable = unreachable;
+        history.busy_ms = report.busy_ms;
+    }
+
+    /// Returns the time for which a datanode has kept refusing new writes, as of its last heartbeat.
+    pub(crate) fn busy_ms(&self, node: NodeId) -> u64 {
+        self.histories().get(&node).map_or(0, |history| history.busy_ms)
     }
 
     pub(crate) fn read(&self, now: Instant) -> Vec<(NodeId, DatanodeDiagnostics)> {
@@ -182,6 +192,7 @@ mod tests {
             unreachable: &[],
             interval: DEFAULT_INTERVAL,
             stopping: false,
+            busy_ms: 0,
         }
     }
 

@@ -13,7 +13,7 @@ mod subscriptions;
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use consensus::RaftRefusal;
 use namespace::audit::{AuditClass, AuditedOperation};
@@ -24,7 +24,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 use proto::v1;
-use telemetry::{QueueGauge, QueueGauges};
+use telemetry::{QueueGauge, QueueGauges, RefusalStreak};
 use types::Code;
 
 use self::keyring::KeyringMetrics;
@@ -80,6 +80,7 @@ pub(crate) struct NamenodeMetrics {
     pub(crate) streams: Gauge,
     pub(crate) direct_queries: Counter,
     requests: RequestMetrics,
+    pub(crate) overload: SpentBudgets,
     tasks: OrderCounters,
     pub(crate) leader: LeaderMetrics,
     pub(crate) observed: ObservedGauges,
@@ -94,6 +95,13 @@ pub(crate) struct LossCounters {
     pub(crate) events: Counter,
     pub(crate) unknown_reports: Counter,
     pub(crate) refused_proposals: Counter,
+}
+
+/// The refusals that `status` reports if they go on.
+#[derive(Default)]
+pub(crate) struct SpentBudgets {
+    pub(crate) requests: RefusalStreak,
+    pub(crate) descriptors: RefusalStreak,
 }
 
 struct RequestMetrics {
@@ -217,7 +225,16 @@ impl NamenodeMetrics {
             RaftRefusal::Unknown => "unknown",
             RaftRefusal::NotFinalized => "not_finalized",
         };
+        if refusal == RaftRefusal::Busy {
+            self.overload.requests.record(Instant::now());
+        }
         self.record_refusal_kind(kind, operations);
+    }
+
+    /// Counts a client that is refused for a lack of descriptors.
+    pub(crate) fn record_refused_stream(&self) {
+        self.overload.descriptors.record(Instant::now());
+        self.record_refusal_kind("descriptors", 1);
     }
 
     pub(crate) fn record_refusal_kind(&self, kind: &'static str, operations: usize) {

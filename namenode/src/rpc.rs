@@ -30,6 +30,7 @@ mod policies;
 mod ranking;
 mod reencryption;
 mod refusals;
+mod reserve;
 mod rewind;
 mod rollback;
 mod sessions;

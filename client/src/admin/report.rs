@@ -1,6 +1,7 @@
 //! The leader's report on the datanodes.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use proto::v1;
 use proto::v1::admin_client::AdminClient;
@@ -41,6 +42,8 @@ pub(crate) struct DetailedReport {
     pub(crate) volumes: Vec<VolumeDetails>,
     pub(crate) duplicates: Vec<Duplicate>,
     pub(crate) absences: BTreeMap<NodeId, Absence>,
+    /// The time for which each datanode has kept refusing new writes.
+    pub(crate) busy_times: BTreeMap<NodeId, Duration>,
     pub(crate) removed: Option<RemovedSpace>,
 }
 
@@ -78,6 +81,7 @@ impl Admin {
             }
             let node = NodeId::new(datanode.node);
             report.duplicates.extend(datanode.duplicates.drain(..).map(|address| Duplicate { node, address }));
+            report.busy_times.insert(node, Duration::from_millis(datanode.busy_ms));
             if !datanode.refusal.is_empty() {
                 report.absences.insert(node, Absence::Refused(std::mem::take(&mut datanode.refusal)));
             } else if datanode.stopped {

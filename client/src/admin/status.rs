@@ -80,6 +80,9 @@ pub(crate) struct MemberCondition {
     pub(crate) commit_wait: Duration,
     /// The time by which its state is ahead of its confirmed clock, or zero.
     pub(crate) time_ahead: Duration,
+    /// The times for which it has kept refusing requests as busy, and new clients for a lack of descriptors.
+    pub(crate) busy: Duration,
+    pub(crate) out_of_descriptors: Duration,
 }
 
 /// The details of safe mode, in which an operator has made the cluster read-only.
@@ -272,6 +275,8 @@ pub(crate) fn detailed(mut wire: v1::StatusReply) -> Result<DetailedStatus, Faul
         has_disputed_clock: wire.has_disputed_clock,
         commit_wait: Duration::from_millis(wire.commit_wait_ms),
         time_ahead: Duration::from_secs(wire.time_ahead_seconds),
+        busy: Duration::from_millis(wire.busy_ms),
+        out_of_descriptors: Duration::from_millis(wire.out_of_descriptors_ms),
     };
     Ok(DetailedStatus { member: status(wire)?, stripes, protection, condition })
 }

@@ -34,7 +34,7 @@ use crate::model::notification::SubscriptionStatus;
 use crate::model::snapshot::SnapshotSummary;
 
 /// The timeout of the requests for details. Some need the leader, which may be slow or absent.
-const DETAILS_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const DETAILS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The source of the namenode addresses, named in findings that recommend correcting them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -92,6 +92,7 @@ pub struct Assessment {
     /// The index in `volumes` of each storage id.
     pub(super) volume_positions: BTreeMap<StorageId, usize>,
     pub(super) absences: BTreeMap<NodeId, Absence>,
+    pub(super) busy_times: BTreeMap<NodeId, Duration>,
     pub(super) tasks: Vec<BackgroundTask>,
     /// The storage classes. They are fetched only if some blocks are misplaced or waiting to be coded.
     pub(super) classes: Vec<StorageClass>,
@@ -130,6 +131,7 @@ impl From<Facts> for Assessment {
             conditions: BTreeMap::new(),
             volume_positions: BTreeMap::new(),
             absences: BTreeMap::new(),
+            busy_times: BTreeMap::new(),
             tasks: Vec::new(),
             classes: Vec::new(),
             snapshot_error: None,
@@ -180,7 +182,7 @@ impl Assessment {
             cluster.examined.insert(address, examination.examined);
         }
         match report {
-            Ok(DetailedReport { datanodes, volumes, duplicates, absences, removed }) => {
+            Ok(DetailedReport { datanodes, volumes, duplicates, absences, busy_times, removed }) => {
                 cluster.facts.datanodes = Ok(datanodes);
                 cluster.removed = removed;
                 cluster.volume_positions =
@@ -188,6 +190,7 @@ impl Assessment {
                 cluster.volumes = volumes;
                 cluster.duplicates = duplicates;
                 cluster.absences = absences;
+                cluster.busy_times = busy_times;
             }
             Err(fault) => {
                 cluster.facts.datanodes = Err(Error::new("get the report on", "the datanodes", fault).brief())

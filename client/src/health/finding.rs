@@ -145,6 +145,8 @@ pub enum Cause {
     RolledBack,
     /// The time of the cluster is ahead of its clocks, and stands still.
     TimeAhead,
+    /// A node keeps refusing requests, because one of its budgets is spent.
+    Overload,
 }
 
 impl Cause {
@@ -216,6 +218,7 @@ impl Cause {
             Self::StalledLog => "stalled log",
             Self::RolledBack => "rolled back",
             Self::TimeAhead => "time ahead",
+            Self::Overload => "overload",
         }
     }
 }

@@ -12,6 +12,7 @@ mod links;
 mod media;
 mod namenodes;
 mod notifications;
+mod overload;
 mod racks;
 mod sign_on;
 mod snapshots;
@@ -84,6 +85,7 @@ impl Assessment {
         self.check_settings(&mut findings);
         self.check_datanodes(&mut findings);
         self.check_number_of_datanodes(&mut findings);
+        self.check_overload(&mut findings);
         self.check_refused_hosts(&mut findings);
         self.check_links(&mut findings);
         self.check_links_to_namenodes(&mut findings);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::{StreamExt as _, stream};
 use types::{Code, NodeId, Rejection};
 
-use super::assessment::successes;
+use super::assessment::{DETAILS_TIMEOUT, successes};
 use super::{Assessment, Health};
 use crate::admin::Admin;
 use crate::admin::examine;
@@ -50,7 +50,10 @@ impl Assessment {
             self.datanodes().filter(|datanode| is_serving(datanode) && !unreachable.contains(&datanode.transfer));
         let targets: Vec<NodeId> =
             targets.map(|datanode| datanode.node).filter(|node| !stalled.contains(node)).collect();
-        let client = match Client::connect(config).await {
+        // A leader that has just refused a client is not awaited for a minute.
+        let op_timeout =
+            if self.defaults.is_some() { config.op_timeout } else { config.op_timeout.min(DETAILS_TIMEOUT) };
+        let client = match Client::connect(Config { op_timeout, ..config }).await {
             Ok(client) => client,
             Err(error) => {
                 let failure = Rejection::new(error.class(), error);

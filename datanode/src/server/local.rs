@@ -23,7 +23,7 @@ use crate::local::{LocalListener, send_with_descriptor};
 use crate::node::NodeContext;
 use crate::store::{ReadableReplica, StoreError};
 
-/// The maximum number of concurrent connections. Further ones wait.
+/// The maximum number of concurrent connections, unless a quarter of those of the transfer server is less. Further ones wait.
 const MAX_CONNECTIONS: usize = 256;
 /// The timeout of a whole exchange. A reader that exceeds it falls back to the network.
 const DEADLINE: Duration = Duration::from_secs(10);
@@ -32,7 +32,7 @@ const READ_SIZE: usize = 1 << 10;
 
 /// Serves the local socket until `stop` is cancelled, and then closes all connections.
 pub(crate) async fn serve(node: Arc<NodeContext>, local: LocalListener, stop: CancellationToken) {
-    let capacity = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    let capacity = Arc::new(Semaphore::new(MAX_CONNECTIONS.min(node.budget.connections.div_ceil(4))));
     let mut connections = JoinSet::new();
     loop {
         let accept = async {

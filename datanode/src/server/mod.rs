@@ -51,7 +51,7 @@ pub(crate) async fn serve(
     acceptor: Option<Acceptor>,
     stop: CancellationToken,
 ) {
-    let capacity = Arc::new(Semaphore::new(node.settings.max_connections));
+    let capacity = Arc::new(Semaphore::new(node.budget.connections));
     let at_limit = Arc::new(Notify::new());
     let mut connections = JoinSet::new();
     loop {

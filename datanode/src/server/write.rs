@@ -43,6 +43,13 @@ async fn write(
         Ok(target) => target,
         Err(failure) => return refuse(node, upstream, failure).await,
     };
+    // A write that resumes has acknowledged bytes, and would lose this replica.
+    let is_limited = is_client && setup.resume.is_none();
+    let permit = is_limited.then(|| node.budget.admit_write());
+    if matches!(permit, Some(None)) {
+        let failure = Failed::new(setup.storage, Code::Busy, "the datanode has too many writers; retry in a moment");
+        return refuse(node, upstream, failure).await;
+    }
     let (local, downstream) = {
         let begin = BeginWrite {
             block: setup.block,
@@ -138,7 +145,12 @@ async fn refuse(
     failed: Failed,
 ) -> Result<ConnectionAction, ConnectionError> {
     node.metrics.count_write(Some(failed.code));
-    info!(%failed, "write refused");
+    // A burst would flood the log.
+    if failed.code == Code::Busy {
+        debug!(%failed, "write refused");
+    } else {
+        info!(%failed, "write refused");
+    }
     upstream.writer.send(&Control::Failed(failed)).await?;
     Ok(ConnectionAction::Close)
 }

@@ -40,6 +40,7 @@ impl StoreError {
             Self::Header(_) | Self::Damaged { .. } => Code::Corrupt,
             Self::Volume { .. } => Code::Io,
             Self::Io { source, .. } if is_full(source) => Code::NoSpace,
+            Self::Io { source, .. } if DiskErrorKind::of(source) == DiskErrorKind::Resources => Code::Busy,
             Self::Io { .. } => Code::Io,
         }
     }

@@ -4,6 +4,7 @@
 
 mod label;
 mod queue;
+mod streak;
 
 use std::collections::BTreeSet;
 
@@ -12,6 +13,7 @@ use prometheus_client::registry::Registry;
 
 pub use label::LabelText;
 pub use queue::{QueueGauge, QueueGauges, QueuedGuard};
+pub use streak::RefusalStreak;
 
 /// The upper bounds of the latency buckets, in seconds.
 const LATENCY_BUCKETS: [f64; 14] =

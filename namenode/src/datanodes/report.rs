@@ -71,6 +71,7 @@ impl DatanodeRegistry {
                 storages: entry.map_or_else(Vec::new, |entry| entry.storages.iter().map(storage_state).collect()),
                 writers: entry.map_or(0, |entry| entry.writers),
                 service: service.into(),
+                busy_ms: 0,
                 maintenance_until: until,
                 tally: tally(row.id).map(wire_tally),
                 held_ms: hold_down.map_or(0, |hold_down| u64::try_from(hold_down.left.as_millis()).unwrap_or(u64::MAX)),

@@ -241,6 +241,11 @@ where
             let peer = request.extensions().get::<RpcPeer>();
             match access.admit(method, peer, has_leader).await {
                 Ok(requester) => {
+                    if let Some(reserve) = peer.and_then(|peer| peer.reserve.as_ref())
+                        && matches!(permission(method), Some(Permission::Datanode | Permission::Namenode))
+                    {
+                        reserve.keep();
+                    }
                     request.extensions_mut().insert(requester);
                     inner.call(request).await
                 }

@@ -374,8 +374,12 @@ impl v1::admin_server::Admin for AdminService {
         let (after, bytes) = request.into_inner().after.map_or((0, usize::MAX), |after| (after, REPORT_PAGE));
         let removed = if after == 0 { super::space::removed(&self.0).await? } else { None };
         let (mut datanodes, more) = self.0.datanodes.report_page(NodeId::new(after), bytes, tally);
-        for datanode in datanodes.iter_mut().filter(|datanode| datanode.liveness() != v1::Liveness::Alive) {
+        for datanode in &mut datanodes {
             let node = NodeId::new(datanode.node);
+            if datanode.liveness() == v1::Liveness::Alive {
+                datanode.busy_ms = self.0.datanodes.diagnostics.busy_ms(node);
+                continue;
+            }
             let host = datanode.transfer.parse::<SocketAddr>().ok().map(|address| address.ip());
             datanode.refusal = self.0.clients.access.refused.reason_for(node, host, Instant::now()).unwrap_or_default();
         }

@@ -278,7 +278,16 @@ impl DatanodeService {
         let unreachable = &request.unreachable;
         let interval = Duration::from_millis(request.interval_ms);
         let stopping = request.stopping;
-        let report = HeartbeatReport { instance, clock, version, level, unreachable, interval, stopping };
+        let report = HeartbeatReport {
+            instance,
+            clock,
+            version,
+            level,
+            unreachable,
+            interval,
+            stopping,
+            busy_ms: request.busy_ms,
+        };
         if self.0.datanodes.is_registered_at(node, &heartbeat.transfer) {
             self.0.datanodes.diagnostics.record(node, report, Instant::now(), system_time());
             self.0.datanodes.wall_clock.record(ClockSource::Datanode(node), request.clock);

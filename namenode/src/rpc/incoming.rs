@@ -17,6 +17,7 @@ use tracing::{debug, warn};
 use super::access::{AccessControl, ConnectionGuard};
 use super::login_connections::{LoginConnections, LoginPermit};
 use super::refusals::RefusalLog;
+use super::reserve::ReserveTerm;
 use crate::audit::AuditLog;
 use crate::rpc::peer::RpcPeer;
 
@@ -31,12 +32,15 @@ pub(super) struct IdentifiedConnection {
     _old_key: Option<ConnectionGuard>,
     /// The permit of a connection that may only sign in.
     login: Option<LoginPermit>,
+    reserve: Option<ReserveTerm>,
 }
 
 impl IdentifiedConnection {
-    /// Returns the stream, or an error if the time for signing in is over.
+    /// Returns the stream, or an error if its time for signing in, or in the reserve, is over.
     fn open_stream(&mut self, context: &mut Context<'_>) -> io::Result<Pin<&mut AcceptedStream>> {
-        match self.login.as_mut().is_some_and(|permit| permit.has_expired(context)) {
+        let has_expired = self.login.as_mut().is_some_and(|permit| permit.has_expired(context))
+            || self.reserve.as_mut().is_some_and(|term| term.has_expired(context));
+        match has_expired {
             true => Err(io::ErrorKind::TimedOut.into()),
             false => Ok(Pin::new(&mut self.stream)),
         }
@@ -151,10 +155,12 @@ async fn identify(
         refusals.record(address, "too many connections are signing in".to_owned()).await;
         return None;
     }
+    let reserve = ReserveTerm::begin();
     Some(IdentifiedConnection {
         login: login.flatten(),
         _old_key: access.track_old_key(address.ip(), &stream),
         stream,
-        peer: RpcPeer { address, identity },
+        peer: RpcPeer { address, identity, reserve: reserve.as_ref().map(|term| term.mark.clone()) },
+        reserve,
     })
 }

@@ -49,7 +49,8 @@ impl LocalNamenode for LocalEndpoint {
             let service = service.ok_or_else(|| Status::unavailable("the namenode has stopped"))?;
             let access = &service.clients.access;
             // No socket has port 0, so the audit log distinguishes this client from all others.
-            let peer = RpcPeer { address: (Ipv4Addr::LOCALHOST, 0).into(), identity: access.own_identity() };
+            let peer =
+                RpcPeer { address: (Ipv4Addr::LOCALHOST, 0).into(), identity: access.own_identity(), reserve: None };
             let requester = access.admit(METHOD, Some(&peer), has_leader).await?;
             let mut request = Request::new(batches);
             request.extensions_mut().insert(peer);

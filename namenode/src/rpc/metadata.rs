@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use descriptors::DescriptorUse;
 use futures::TryStreamExt as _;
 use namespace::audit::AuditedOperation;
 use namespace::command::{Principal, Request};
@@ -64,6 +65,12 @@ impl metadata_server::Metadata for MetadataService {
         &self,
         request: tonic::Request<Streaming<v1::OpBatch>>,
     ) -> Result<Response<Self::StreamStream>, Status> {
+        if request.extensions().get::<RpcPeer>().is_some_and(|peer| peer.reserve.is_some())
+            && let Err(error) = DescriptorUse::Client.check()
+        {
+            self.0.metrics.record_refused_stream();
+            return Err(Status::unavailable(format!("the namenode has too many clients: {error}")));
+        }
         Ok(Response::new(self.open(request.map(|batches| Box::pin(batches) as MessageStream<_>))))
     }
 }

@@ -8,12 +8,14 @@ use tonic::Request;
 
 use crate::audit::AuditSource;
 use crate::rpc::access::requester::Requester;
+use crate::rpc::reserve::ReserveMark;
 
 /// The other end of a connection.
 #[derive(Debug, Clone)]
 pub(super) struct RpcPeer {
     pub(super) address: SocketAddr,
     pub(super) identity: PeerIdentity,
+    pub(super) reserve: Option<ReserveMark>,
 }
 
 /// The authenticated identity of the other end of a connection.

@@ -1,6 +1,7 @@
 //! The status of this member, for the admin service and the metrics.
 
 use std::path::Path;
+use std::time::Instant;
 
 use namespace::command::PathRef;
 use namespace::view::ViewError;
@@ -71,6 +72,8 @@ pub(crate) async fn status(service: &ServiceContext) -> Result<v1::StatusReply, 
         has_disputed_clock: super::ranking::own_defects(service).has_disputed_clock,
         commit_wait_ms: u64::try_from(raft.commit_wait.as_millis()).unwrap_or(u64::MAX),
         time_ahead_seconds: super::rewind::lead_of_state(service, totals.time).as_secs(),
+        busy_ms: service.metrics.overload.requests.millis(Instant::now()),
+        out_of_descriptors_ms: service.metrics.overload.descriptors.millis(Instant::now()),
     })
 }
 
