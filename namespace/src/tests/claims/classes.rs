@@ -367,3 +367,13 @@ fn block_on_several_pages_of_one_file_is_not_shared() {
     assert!(next_offset(cluster.run(set_class("/f", None, 0))).is_some());
     assert_eq!(block_classes(&cluster, "/f"), [None; 5]);
 }
+
+#[test]
+fn snapshot_of_an_unchanged_file_does_not_pin_its_class() {
+    let (mut cluster, session) = with_classes();
+    put_file(&mut cluster, session, "/f", WARM, 2);
+    cluster.run(AllowSnapshots { place: at("/"), limit: 1 }).expect("allowed");
+    cluster.run(CreateSnapshot { place: at("/"), name: "s".to_owned(), origin: None }).expect("taken");
+    cluster.run(set_class("/f", INFREQUENT, 0)).expect("changed");
+    assert_eq!(block_classes(&cluster, "/f"), [INFREQUENT; 2]);
+}

@@ -113,3 +113,18 @@ fn transition_is_checked_again_and_yields_to_expiration() {
     walk_on(&mut cluster, 3, usize::MAX);
     assert_eq!(version_classes(&cluster), []);
 }
+
+#[test]
+fn transition_of_shared_blocks_ends() {
+    let (mut cluster, session) = with_bucket();
+    put_file(&mut cluster, session, "/source", WARM, 2);
+    put_file(&mut cluster, session, "/b/copy", WARM, 1);
+    let (from, to, length) = (at("/source"), at("/b/copy"), 4);
+    let clone =
+        CloneRange { from, offset: 0, to, to_offset: 2, length, terms: TERMS, snapshot: None, large_step: None };
+    cluster.run(clone).expect("cloned");
+    cluster.run(rules(&[(TransitionTime::Days(0), "STANDARD_IA")])).expect("set");
+    walk_on(&mut cluster, 3, 9);
+    assert_eq!(block_classes(&cluster, "/b/copy"), [INFREQUENT, WARM, WARM]);
+    assert_eq!((version_classes(&cluster), walk_on(&mut cluster, 4, 0)), (vec![INFREQUENT], Vec::new()));
+}
