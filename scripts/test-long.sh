@@ -56,6 +56,7 @@ step "linearizability" search "ASHLAR_LINEARIZABLE_SECONDS=$((seconds / 6))" clu
 step "last copies" search "ASHLAR_LAST_COPIES_SECONDS=$((seconds / 6))" cluster every_chunk_on_a_returning_disk
 step "disk errors" search "ASHLAR_DISK_ERRORS_SECONDS=$((seconds / 6))" cluster nothing_is_lost_when_disk_errors_end
 step "bursts" search "ASHLAR_BURSTS_SECONDS=$((seconds / 6))" limits every_request_of_a_burst_succeeds
+step "bursts of every operation" search "ASHLAR_BURSTS_SECONDS=$((seconds / 6))" limits every_kind_of_operation
 step "deferred changes" search "ASHLAR_DEFERRED_HISTORIES=$seconds" cluster deferred_changes_match_committed_changes
 step "large limits" cargo test "${workspace[@]}" --test limits -- --ignored
 step "mount against a local disk" search "ASHLAR_DIFFERENTIAL_SECONDS=$((seconds / 6))" mount differential::

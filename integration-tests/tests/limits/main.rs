@@ -2,11 +2,13 @@
 
 mod blocks;
 mod bursts;
+mod every_operation;
 mod extents;
 mod large_directory;
 mod large_states;
 mod listings;
 mod mount;
+mod operation_shapes;
 mod refusals;
 mod split_commits;
 mod support;
