@@ -271,13 +271,18 @@ impl TestCluster {
 
     /// Replaces the volumes in a datanode's configuration, and restarts it.
     pub async fn set_volumes(&mut self, name: &str, volumes: &[&Path]) -> Result<()> {
+        self.configure_volumes(name, volumes)?;
+        self.stop(name).await?;
+        self.spawn(name)
+    }
+
+    /// Replaces the volumes in a datanode's configuration.
+    pub fn configure_volumes(&self, name: &str, volumes: &[&Path]) -> Result<()> {
         let config = self.config(name);
         let line = |line: &str| {
             if line.starts_with("volumes = ") { format!("volumes = {volumes:?}\n") } else { format!("{line}\n") }
         };
-        fs::write(&config, fs::read_to_string(&config)?.lines().map(line).collect::<String>())?;
-        self.stop(name).await?;
-        self.spawn(name)
+        Ok(fs::write(&config, fs::read_to_string(&config)?.lines().map(line).collect::<String>())?)
     }
 
     /// Formats a second volume, adds it to a datanode, and waits until it is reported.
