@@ -106,6 +106,8 @@ install_lint() {
     optional once from_npm typescript typescript@5.9.3
 }
 
+install_plot() { once from_pypi plot matplotlib==3.11.2; }
+
 install_deny() { once from_conda cargo-deny 0.19.0; }
 
 install_semver() {
