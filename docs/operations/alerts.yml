@@ -138,6 +138,20 @@ groups:
         annotations:
           summary: The clock of a namenode differs from half of the nodes or more.
           runbook: Synchronize the clock that ashlar admin doctor names. No data expires while this namenode leads.
+      - alert: AshlarTimeAhead
+        expr: max(ashlar_namenode_time_ahead_seconds) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: The time of the cluster is ahead of its clocks, and removed data is not freed.
+          runbook: Check that the clocks are right now, and run ashlar admin rewind-time.
+      - alert: AshlarNamenodeOverloaded
+        expr: rate(ashlar_namenode_refusals_total{kind=~"busy|descriptors"}[2m]) > 0
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} keeps refusing requests or clients."
+          runbook: For the kind descriptors, raise its hard limit. Otherwise check the disks of the namenodes, and slow down the busiest clients.
       - alert: AshlarLogSyncSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(ashlar_namenode_log_sync_duration_seconds_bucket[5m]))) > 0.25
         for: 10m
@@ -186,6 +200,13 @@ groups:
         annotations:
           summary: "Volume {{ $labels.volume }} of {{ $labels.instance }} has less than a tenth left."
           runbook: Add a datanode or a disk, or remove data. Below 5% the cluster counts as degraded.
+      - alert: AshlarDatanodeOverloaded
+        expr: rate(ashlar_datanode_writes_total{result="busy"}[2m]) > 0
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} keeps refusing new writes."
+          runbook: Add datanodes, or raise its max_connections and its hard limit of descriptors.
       - alert: AshlarJournalStuck
         expr: min(ashlar_namenode_write_journals_recovering) > 0
         for: 5m
