@@ -173,19 +173,35 @@ impl Relay {
 
     /// Returns whether the user's call has succeeded, or was recorded with the same time `until`.
     pub async fn has_call(&self, call: CallId, until: Option<Timestamp>) -> Result<bool, Error> {
-        Ok(self.find_call(call, until).await?.is_some())
+        Ok(self.find_call(call, None, until).await?.is_some())
+    }
+
+    /// Returns whether the user's call was recorded at some time from `since` on, with the same time `until`.
+    ///
+    /// # Errors
+    ///
+    /// [`Code::PreconditionFailed`] if that is unknown, because the time of the cluster has been ahead beyond `until`. Clusters below
+    /// level 5 return `false` instead.
+    pub async fn has_call_since(&self, call: CallId, since: Timestamp, until: Timestamp) -> Result<bool, Error> {
+        Ok(self.find_call(call, Some(since), Some(until)).await?.is_some())
     }
 
     /// Returns the value that [`Self::record_value`] has last stored for the user's call with the same time `until`.
     pub async fn recorded_value(&self, call: CallId, until: Timestamp) -> Result<Option<u64>, Error> {
-        Ok(match self.find_call(call, Some(until)).await? {
+        Ok(match self.find_call(call, None, Some(until)).await? {
             Some(Reply::RecordedValue(recorded)) => Some(recorded.value),
             _ => None,
         })
     }
 
-    async fn find_call(&self, call: CallId, until: Option<Timestamp>) -> Result<Option<Reply>, Error> {
-        let find = v1::FindCall { call: Some(call.into()), until: until.map(Timestamp::signed_nanos) };
+    async fn find_call(
+        &self,
+        call: CallId,
+        since: Option<Timestamp>,
+        until: Option<Timestamp>,
+    ) -> Result<Option<Reply>, Error> {
+        let [since, until] = [since, until].map(|time| time.map(Timestamp::signed_nanos));
+        let find = v1::FindCall { call: Some(call.into()), until, since };
         match self.client.0.metadata.call(Op::FindCall(find), Scope::Read).await {
             Ok((reply, _)) => Ok(Some(reply)),
             Err(fault) if fault.code() == Code::NotFound => Ok(None),

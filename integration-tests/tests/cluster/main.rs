@@ -95,3 +95,4 @@ mod vanished_client;
 mod watches;
 mod web;
 mod wrong_clocks;
+mod wrong_clocks_hdfs;

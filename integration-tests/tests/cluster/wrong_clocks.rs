@@ -9,7 +9,7 @@ use integration_tests::{ClusterOptions, ShiftedClock, TestCluster, binary, manua
 use types::versioning::{Retention, RetentionMode};
 use types::{Path, Reason, Timestamp};
 
-const TEN_YEARS: Duration = Duration::from_secs(3650 * 86_400);
+pub(crate) const TEN_YEARS: Duration = Duration::from_secs(3650 * 86_400);
 
 async fn start(namenodes: usize) -> Result<(TestCluster, ShiftedClock)> {
     let options = ClusterOptions { namenodes, datanodes: 1, superuser: true, ..ClusterOptions::default() };
@@ -20,13 +20,13 @@ async fn start(namenodes: usize) -> Result<(TestCluster, ShiftedClock)> {
     Ok((cluster, clock))
 }
 
-async fn restart_with(cluster: &mut TestCluster, name: &str, clock: &ShiftedClock) -> Result<()> {
+pub(crate) async fn restart_with(cluster: &mut TestCluster, name: &str, clock: &ShiftedClock) -> Result<()> {
     cluster.stop(name).await?;
     cluster.spawn_with(name, binary(), &[("LD_PRELOAD", clock.library.clone())])
 }
 
 /// Writes a file, and returns by how much its date is ahead of the true time.
-async fn lead_of_new_file(cluster: &TestCluster) -> Result<Duration> {
+pub(crate) async fn lead_of_new_file(cluster: &TestCluster) -> Result<Duration> {
     cluster.shell("echo new | ashlar fs put --force - /new")?;
     let client = cluster.client().await?;
     let mtime = client.stat(&Path::parse(b"/new")?).await?.mtime;

@@ -29,6 +29,13 @@ pub fn is_redating(view: &dyn View) -> Result<bool, ViewError> {
     Ok(view.get(key::REDATING)?.is_some())
 }
 
+/// Returns an upper bound of the times that the state has had since the true time `since`.
+pub(crate) fn highest_time_since(view: &dyn View, since: Timestamp) -> Result<Timestamp, ViewError> {
+    let Some(system) = view.system()? else { return Ok(Timestamp::EPOCH) };
+    let rewinds = system.rewinds.filter(|rewinds| since <= rewinds.latest_target);
+    Ok(rewinds.map_or(system.time, |rewinds| rewinds.highest_time.max(system.time)))
+}
+
 /// Returns `time`, and then the times at which the state stood before its rewinds. Rows that have a time in their key may be under any of them.
 pub(crate) fn with_former_times(view: &dyn View, time: Timestamp) -> Result<Vec<Timestamp>, ViewError> {
     let former_times = view.system()?.and_then(|system| system.rewinds).unwrap_or_default().former_times;

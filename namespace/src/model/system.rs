@@ -72,6 +72,12 @@ pub(crate) struct TimeRewinds {
     /// The times of the state before the latest rewinds, newest first.
     #[n(1)]
     pub(crate) former_times: Vec<Timestamp>,
+    /// The highest time that any rewind has left.
+    #[n(2)]
+    pub(crate) highest_time: Timestamp,
+    /// The time that the latest rewind has set.
+    #[n(3)]
+    pub(crate) latest_target: Timestamp,
 }
 
 /// The blocks that the replica index contains.
@@ -112,6 +118,8 @@ impl SystemRow {
         rewinds.total_nanos = rewinds.total_nanos.saturating_add(self.time.nanos().saturating_sub(to.nanos()));
         rewinds.former_times.insert(0, self.time);
         rewinds.former_times.truncate(Self::MAX_FORMER_TIMES);
+        rewinds.highest_time = rewinds.highest_time.max(self.time);
+        rewinds.latest_target = to;
         self.time = to;
     }
 

@@ -2,6 +2,8 @@
 //!
 //! Only successes are stored. A refused call has changed nothing, so it may run again.
 
+use std::ops::Range;
+
 use types::Timestamp;
 
 use crate::model::limits::MAX_STEP;
@@ -14,6 +16,12 @@ pub fn result_of(view: &dyn View, uid: u32, call: CallId, time: Timestamp) -> Re
     let periods = rewind::with_former_times(view, time)?.into_iter().map(call_period);
     let mut periods = periods.flat_map(|period| [period, period.saturating_sub(1)]);
     periods.find_map(|period| view.row(&key::call(period, uid, call)).transpose()).transpose()
+}
+
+/// Returns whether a result that was stored within `period`, and until its end, would certainly still be found. That is not so if the
+/// state has been ahead beyond the end, even after its time was set back.
+pub fn is_remembered(view: &dyn View, period: Range<Timestamp>) -> Result<bool, ViewError> {
+    Ok(call_period(rewind::highest_time_since(view, period.start)?) <= call_period(period.end).saturating_add(1))
 }
 
 /// Stores the result of the caller's call at least until `time`.

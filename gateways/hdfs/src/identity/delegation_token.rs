@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use client::{CallId, Relay, Timestamp};
+use client::{CallId, Code, Relay, Timestamp};
 use sha2::{Digest as _, Sha256};
 
 use super::key::{KeyRing, Signature, random};
@@ -19,6 +19,8 @@ const PURPOSE: &str = "delegation";
 pub(crate) const RENEWAL_LEVEL: u32 = 4;
 /// The lifetime of the token in a redirect of WebHDFS.
 const REDIRECT_LIFETIME: Duration = Duration::from_secs(3600);
+/// The largest tolerated lead of the issuing gateway's clock. It covers a clock that is set to the time of another zone.
+const MAX_CLOCK_LEAD: Duration = Duration::from_secs(24 * 3600);
 /// The numbers of the calls under which the cluster stores the state of a token.
 const CANCELLATION: u32 = 0;
 const RENEWAL: u32 = 1;
@@ -71,9 +73,12 @@ impl TokenIdentifier {
         Some(Self { owner, renewer, proxy, issued_ms, expires_ms, sequence, renew_interval_ms, epoch })
     }
 
+    const fn issued(&self) -> Timestamp {
+        Timestamp::from_nanos(self.issued_ms.saturating_mul(1_000_000))
+    }
+
     fn validity(&self) -> Validity {
-        let issued = Timestamp::from_nanos(self.issued_ms.saturating_mul(1_000_000));
-        self.epoch.map_or(Validity::IssuedAt(issued), Validity::Epoch)
+        self.epoch.map_or(Validity::IssuedAt(self.issued()), Validity::Epoch)
     }
 
     /// Returns the expiry after an issue or a renewal at a time.
@@ -181,8 +186,13 @@ impl Authenticator {
         let owner = self.accounts.find_valid(&identifier.owner, identifier.validity()).await?;
         let relay = self.relay.acting_for(owner.user, None);
         let (cancellation, until) = identifier.record(CANCELLATION);
-        if relay.has_call(cancellation, Some(until)).await? {
-            return Err(invalid("was cancelled"));
+        match relay.has_call_since(cancellation, identifier.issued(), until).await {
+            Ok(false) => {}
+            Ok(true) => return Err(invalid("was cancelled")),
+            Err(error) if error.code() == Code::PreconditionFailed => {
+                return Err(invalid("has expired while the time of the cluster was ahead; see ashlar admin doctor"));
+            }
+            Err(error) => return Err(error.into()),
         }
         if identifier.expiry_from(identifier.issued_ms) < now_ms {
             let (renewal, until) = identifier.record(RENEWAL);
@@ -226,6 +236,9 @@ fn verify(keys: &KeyRing, token: &Token, now_ms: u64) -> Result<TokenIdentifier>
     if identifier.expires_ms < now_ms {
         return Err(invalid("has expired"));
     }
+    if Duration::from_millis(identifier.issued_ms.saturating_sub(now_ms)) > MAX_CLOCK_LEAD {
+        return Err(invalid("was issued in the future; check the clocks of the gateways"));
+    }
     Ok(identifier)
 }
 
@@ -267,6 +280,15 @@ mod tests {
     fn token_expires_after_seven_days() {
         assert!(verify(&key(), &token(), 604_800_005).is_ok());
         assert_eq!(verify(&key(), &token(), 604_800_006), Err(invalid("has expired")));
+    }
+
+    #[test]
+    fn token_from_a_clock_that_is_days_ahead_is_refused() {
+        let is_valid = |issued_ms| {
+            let token = issue(&key(), &login("ann", AuthMethod::Kerberos), terms(), issued_ms);
+            verify(&key(), &token.expect("allowed").expect("a token"), 0).is_ok()
+        };
+        assert_eq!([86_400_000, 86_400_001].map(is_valid), [true, false]);
     }
 
     #[test]

@@ -172,3 +172,29 @@ fn change_of_content_is_noticed_while_the_time_is_ahead_and_after_a_rewind() {
         assert!(!holds(&cluster, "/f", inode, ExpectedValue::ContentAsOf(ctime)), "{length}");
     }
 }
+
+#[test]
+fn records_from_before_a_jump_are_not_trusted_after_any_number_of_rewinds() {
+    let mut cluster = TestNamespace::with_level(5);
+    let next_day = |cluster: &TestNamespace| cluster.now()..Timestamp::from_nanos(cluster.clock + 24 * HOUR);
+    let is_remembered =
+        |cluster: &TestNamespace, period| crate::relay::is_remembered(&cluster.state, period).expect("readable");
+    let earlier = next_day(&cluster);
+    let advance_and_rewind = |cluster: &mut TestNamespace, name: u64| {
+        cluster.clock += HOUR;
+        cluster.run(mkdir(&format!("/{name}"))).expect("created");
+        cluster.clock -= HOUR;
+        cluster.rewind();
+    };
+    advance_and_rewind(&mut cluster, 0);
+    assert!(is_remembered(&cluster, earlier.clone()), "the state has not passed the end of the period");
+
+    cluster.in_the_future(|cluster| assert!(!is_remembered(cluster, earlier.clone())));
+    cluster.rewind();
+    for name in 1..=6 {
+        assert!(!is_remembered(&cluster, earlier.clone()), "{name}");
+        advance_and_rewind(&mut cluster, name);
+    }
+    cluster.clock += 1;
+    assert!(is_remembered(&cluster, next_day(&cluster)));
+}
