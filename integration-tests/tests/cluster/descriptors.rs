@@ -1,7 +1,7 @@
 //! Servers with low limits of descriptors and connections.
 
-use std::fs::{self, Permissions};
-use std::io::Write as _;
+use std::fs::{self, File, Permissions};
+use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
@@ -10,7 +10,9 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use client::{Client, Code, Config, CreateOptions, MkdirOptions};
 use futures::future::try_join_all;
-use integration_tests::{ClusterOptions, Pattern, TestCluster, binary, check_content, until};
+use integration_tests::{
+    ClusterOptions, DEADLINE, Pattern, TestCluster, TestMount, binary, check_content, no_mounts_here, skipped, until,
+};
 use types::Path;
 
 use crate::erasure_coding::path;
@@ -18,6 +20,8 @@ use crate::operator::{admin, until_finding, until_no_finding};
 
 /// More than is stored inline, or sent to all replicas at once.
 const LENGTH: usize = 300 << 10;
+/// The preface and the empty settings of an HTTP/2 client.
+const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
 /// Returns a script that runs the program with these limits.
 fn limited_program(cluster: &TestCluster, soft: usize, hard: usize) -> Result<PathBuf> {
@@ -46,8 +50,6 @@ async fn servers_raise_their_soft_limit() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn connections_leave_descriptors_for_the_state() -> Result<()> {
     const LIMIT: usize = 256;
-    /// The preface and the empty settings of an HTTP/2 client.
-    const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
     let options = ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() };
     let mut cluster = TestCluster::start(options.with("ASHLAR_NAMENODE__FLUSH_INTERVAL", "200ms")).await?;
     let program = limited_program(&cluster, LIMIT, LIMIT)?;
@@ -97,10 +99,14 @@ async fn namenode_that_is_full_of_clients_admits_nodes_and_reports_it() -> Resul
     ensure!(error.to_string().contains("too many clients"), "{error}");
 
     cluster.spawn("dn1")?;
+    let mut idle_connection = TcpStream::connect(cluster.address("nn1")?)?;
+    idle_connection.write_all(PREFACE)?;
     let waiting_client = tokio::spawn(Client::connect(cluster.client_config()?));
     until_finding(&cluster, "refusing new clients").await?;
     // The connection of the datanode has outlasted its time in the reserve by now.
     ensure!(admin(&cluster, &["status"])?["datanodes"]["alive"] == 1 && !cluster.log_of("dn1").contains("unreachable"));
+    idle_connection.set_read_timeout(Some(DEADLINE))?;
+    idle_connection.read_to_end(&mut Vec::new()).context("an idle connection stays in the reserve")?;
     try_join_all(clients.iter().map(Client::close)).await?;
     drop(clients);
     waiting_client.await??.close().await?;
@@ -159,5 +165,37 @@ async fn datanode_that_is_full_of_writers_serves_readers_and_reports_it() -> Res
     waiting_put.await??;
     until_no_finding(&cluster, "overload").await?;
     client.close().await?;
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mount_with_few_descriptors_serves_more_open_files() -> Result<()> {
+    const LIMIT: usize = 96;
+    if skipped("a mount with few descriptors", &[no_mounts_here()]) {
+        return Ok(());
+    }
+    let cluster = TestCluster::start(ClusterOptions { namenodes: 1, ..ClusterOptions::default() }).await?;
+    let program = limited_program(&cluster, LIMIT, LIMIT)?;
+    let mounts = [TestMount::start_with(&cluster, &program, &[])?, TestMount::start_with(&cluster, &program, &[])?];
+    let write_and_read = |number: usize| {
+        let content = Pattern(number as u64).bytes(0, LENGTH);
+        let [written, read] = mounts.each_ref().map(|mount| mount.path().join(number.to_string()));
+        let mut writer = File::create(written)?;
+        writer.write_all(&content)?;
+        writer.sync_all()?;
+        let (mut reader, mut found) = (File::open(read)?, Vec::new());
+        reader.read_to_end(&mut found)?;
+        ensure!(found == content, "file {number} differs");
+        Ok((writer, reader))
+    };
+    let open_files = std::thread::scope(|scope| {
+        let threads: Vec<_> = (0..2 * LIMIT).map(|number| scope.spawn(move || write_and_read(number))).collect();
+        threads.into_iter().map(|thread| thread.join().expect("no thread panics")).collect::<Result<Vec<_>>>()
+    })?;
+    drop(open_files);
+    for mount in mounts {
+        mount.finish().await?;
+    }
+    cluster.until_healthy().await?;
     cluster.finish(&[]).await
 }

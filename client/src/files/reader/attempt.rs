@@ -36,6 +36,14 @@ impl ReplicaError {
         }
     }
 
+    /// Returns whether the replica may well be sound, and this process or its datanode only lacks resources at the moment.
+    pub(super) fn is_busy(&self) -> bool {
+        match self {
+            Self::Link(error) => matches!(error, LinkError::NoDescriptors(_)),
+            Self::Read(error) => matches!(error, ReadError::Failed(failure) if failure.code == Code::Busy),
+        }
+    }
+
     /// Returns whether the error concerns the whole datanode rather than one replica.
     pub(super) fn is_node_failure(&self) -> bool {
         match self {

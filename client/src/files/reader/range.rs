@@ -27,6 +27,8 @@ use crate::model::wire::{LocatedExtent, ReplicaSource};
 /// The pauses before each refresh of the block map after all replicas of a block have failed.
 pub(super) const REFRESH_DELAYS: [Duration; 4] =
     [Duration::ZERO, Duration::from_millis(300), Duration::from_secs(1), Duration::from_secs(2)];
+/// The pause before busy replicas are tried again.
+const BUSY_DELAY: Duration = Duration::from_millis(100);
 /// The longest time for which reporting a damaged replica delays a reader.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -49,6 +51,8 @@ pub(super) struct RangeReader {
     /// The block whose replicas have failed last, and their damaged chunks.
     damage: Option<(BlockId, DamagedChunks)>,
     refresh_count: usize,
+    /// The time since which no replica has answered, and some have been busy.
+    busy_since: Option<Instant>,
     damaged: bool,
     /// The maximum length of one read from a local replica.
     max_local_read: usize,
@@ -76,6 +80,7 @@ impl RangeReader {
             tried: Vec::new(),
             damage: None,
             refresh_count: 0,
+            busy_since: None,
             damaged: false,
             max_local_read: LOCAL_PIECE_BYTES,
         }
@@ -191,7 +196,12 @@ impl RangeReader {
             }
             return Ok(None);
         }
-        let (winner, failures) = self.race(&block, candidates, range).await;
+        let (winner, mut failures) = self.race(&block, candidates, range).await;
+        if winner.is_some() {
+            self.busy_since = None;
+        } else if failures.iter().any(|(_, error)| error.is_busy()) && self.wait_while_busy().await {
+            failures.retain(|(_, error)| !error.is_busy());
+        }
         for (replica, error) in failures {
             self.exclude_replica(&block, &replica, error).await;
         }
@@ -199,6 +209,16 @@ impl RangeReader {
             self.current_read = Some(ActiveBlockRead::Remote(Box::new(read)));
             first_chunk
         }))
+    }
+
+    /// Pauses, or returns `false` if the timeout of an operation has passed since the first pause.
+    async fn wait_while_busy(&mut self) -> bool {
+        let may_wait =
+            self.busy_since.get_or_insert_with(Instant::now).elapsed() < self.file.client.0.config.op_timeout;
+        if may_wait {
+            tokio::time::sleep(BUSY_DELAY).await;
+        }
+        may_wait
     }
 
     /// Returns a replica that has failed only because it is damaged or short, and the offset in the block up to which it has no known defect.
