@@ -80,6 +80,8 @@ pub(crate) struct MemberCondition {
     pub(crate) commit_wait: Duration,
     /// The time by which its state is ahead of its confirmed clock, or zero.
     pub(crate) time_ahead: Duration,
+    /// Whether the sweep after a rewind of the time is running.
+    pub(crate) is_redating: bool,
     /// The times for which it has kept refusing requests as busy, and new clients for a lack of descriptors.
     pub(crate) busy: Duration,
     pub(crate) out_of_descriptors: Duration,
@@ -275,6 +277,7 @@ pub(crate) fn detailed(mut wire: v1::StatusReply) -> Result<DetailedStatus, Faul
         has_disputed_clock: wire.has_disputed_clock,
         commit_wait: Duration::from_millis(wire.commit_wait_ms),
         time_ahead: Duration::from_secs(wire.time_ahead_seconds),
+        is_redating: wire.is_redating,
         busy: Duration::from_millis(wire.busy_ms),
         out_of_descriptors: Duration::from_millis(wire.out_of_descriptors_ms),
     };

@@ -41,6 +41,7 @@ struct MemberGauges {
     state_damaged: Gauge,
     clock_disputed: Gauge,
     time_ahead: Gauge,
+    redating: Gauge,
     commit_wait: Gauge<f64, std::sync::atomic::AtomicU64>,
     safe_mode: Gauge,
     dir_capacity: Gauge,
@@ -101,6 +102,8 @@ impl ObservedGauges {
         registry.register("clock_disputed", help, self.member.clock_disputed.clone());
         let help = "Time by which the state is ahead of the confirmed clock; 0 within a minute";
         registry.register("time_ahead_seconds", help, self.member.time_ahead.clone());
+        let help = "1 while dates in the future are being corrected, after the time was set back";
+        registry.register("redating", help, self.member.redating.clone());
         let help = "Time for which log entries have waited without any being committed (leader)";
         registry.register("commit_wait_seconds", help, self.member.commit_wait.clone());
         registry.register("safe_mode", "1 if the cluster is in safe mode", self.member.safe_mode.clone());
@@ -173,6 +176,7 @@ impl ObservedGauges {
         self.member.state_damaged.set(i64::from(!status.state_damage.is_empty()));
         self.member.clock_disputed.set(i64::from(status.has_disputed_clock));
         self.member.time_ahead.set(gauge(status.time_ahead_seconds));
+        self.member.redating.set(status.is_redating.into());
         self.member.commit_wait.set(status.commit_wait_ms as f64 / 1000.0);
         self.member.safe_mode.set(i64::from(status.safe_mode.is_some()));
         self.contents.files.set(gauge(status.files));

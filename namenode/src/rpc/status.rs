@@ -72,6 +72,7 @@ pub(crate) async fn status(service: &ServiceContext) -> Result<v1::StatusReply, 
         has_disputed_clock: super::ranking::own_defects(service).has_disputed_clock,
         commit_wait_ms: u64::try_from(raft.commit_wait.as_millis()).unwrap_or(u64::MAX),
         time_ahead_seconds: super::rewind::lead_of_state(service, totals.time).as_secs(),
+        is_redating: totals.is_redating,
         busy_ms: service.metrics.overload.requests.millis(Instant::now()),
         out_of_descriptors_ms: service.metrics.overload.descriptors.millis(Instant::now()),
     })
@@ -90,6 +91,7 @@ struct StateTotals {
     sessions: u64,
     safe_mode: Option<v1::SafeMode>,
     time: Timestamp,
+    is_redating: bool,
 }
 
 fn read_totals(store: &StateStore) -> Result<StateTotals, ViewError> {
@@ -113,5 +115,6 @@ fn read_totals(store: &StateStore) -> Result<StateTotals, ViewError> {
         sessions: totals.sessions,
         safe_mode,
         time: query::time(&state)?,
+        is_redating: namespace::rewind::is_redating(&state)?,
     })
 }

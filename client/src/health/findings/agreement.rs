@@ -56,7 +56,13 @@ impl Assessment {
     }
 
     pub(super) fn time_ahead(&self) -> Option<HealthFinding> {
-        let lead = self.conditions.get(&self.facts.leader()?.node)?.time_ahead;
+        let condition = self.conditions.get(&self.facts.leader()?.node)?;
+        let lead = condition.time_ahead;
+        if lead.is_zero() && condition.is_redating {
+            let description = "the time was set back, and the leader is correcting the dates in the future".to_owned();
+            let finding = HealthFinding::notice(Cause::TimeAhead, description, "wait until it has read all blocks");
+            return Some(finding.with_consequence("removed data is not freed until then"));
+        }
         let description =
             format!("the time of the cluster is {} ahead of its clocks", humantime::format_duration(lead));
         let remedy = "check that the clocks are right now, and set the time back";
