@@ -5,6 +5,7 @@
 
 mod backups;
 mod checks;
+mod clocks;
 mod coding;
 mod encryption;
 mod faults;
@@ -57,6 +58,7 @@ episodes! {
     faults::old_program,
     faults::wrong_secrets_key,
     faults::two_faults,
+    clocks::rewind_time,
     margin::spend_margin,
     backups::back_up,
     coding::recode,
