@@ -42,6 +42,7 @@ first_seed=$((RANDOM * 65536))
 export ASHLAR_TEST_SEED=$first_seed
 step "property tests" env "PROPTEST_RNG_SEED=$first_seed" cargo test "${workspace[@]}" --lib --no-fail-fast
 step "thrasher" search "ASHLAR_THRASHER_SECONDS=$seconds" thrasher ""
+ASHLAR_DATANODE__MAX_CONNECTIONS=16 step "thrasher, few connections" search "ASHLAR_THRASHER_SECONDS=$((seconds / 6))" thrasher ""
 step "operator thrasher" search_operations
 # A shorter run may miss a rare pair.
 pairs=()

@@ -1,22 +1,18 @@
 //! A search that finds a large valid form of each kind of operation, and sends many of them at once to three namenodes. Each must
 //! get a reply from the same leader, whatever that reply is.
 
-use std::collections::BTreeMap;
 use std::io::Write as _;
-use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
-use futures::channel::mpsc;
+use anyhow::{Context as _, Result};
 use futures::future::try_join_all;
 use integration_tests::{ClusterOptions, Pattern, SearchEnd, TestCluster, test_seed};
 use prost::Message as _;
 use prost_types::FieldDescriptorProto;
 use proto::v1;
-use proto::v1::metadata_client::MetadataClient;
-use tonic::Streaming;
-use types::{ClusterLevel, Code};
+use types::Code;
 
 use crate::operation_shapes::{OperationShape, ProtocolSchema};
+use crate::raw_stream::RawStream;
 use crate::support::options;
 
 /// The requests of different streams are joined only by the leader.
@@ -28,62 +24,14 @@ const BURST_BYTES: [usize; 2] = [12 << 20, 128 << 20];
 const MAX_REQUEST_BYTES: usize = (4 << 20) - 1024;
 const GENERATIONS: u64 = 24;
 const VARIANTS: u64 = 24;
-/// The longest silence of a stream. Clients give up after a second, but this machine may be starved.
-const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A stream of the superuser, with a session.
-struct RawStream {
-    batches: mpsc::UnboundedSender<v1::OpBatch>,
-    replies: Streaming<v1::ReplyBatch>,
-    sequence: u64,
-}
-
-impl RawStream {
-    async fn open(address: &str) -> Result<Self> {
-        let (batches, requests) = mpsc::unbounded();
-        let (principal, level) = (Some(v1::Principal::default()), ClusterLevel::HIGHEST.get());
-        let hello = v1::Hello { protocol: proto::PROTOCOL, principal, level, ..Default::default() };
-        batches.unbounded_send(v1::OpBatch { hello: Some(hello), ops: Vec::new() })?;
-        let replies = MetadataClient::connect(format!("http://{address}")).await?.stream(requests).await?.into_inner();
-        let mut stream = Self { batches, replies, sequence: 0 };
-        let open = v1::Op { kind: Some(v1::op::Kind::OpenSession(Default::default())), ..Default::default() };
-        let codes = stream.call(vec![open]).await?;
-        ensure!(codes == [None], "cannot open a session: {codes:?}");
-        Ok(stream)
-    }
-
-    /// Sends all operations at once, and returns their error codes in the same order.
-    async fn call(&mut self, ops: Vec<v1::Op>) -> Result<Vec<Option<Code>>> {
-        let count = ops.len();
-        for op in ops {
-            self.sequence += 1;
-            let ops = vec![v1::Op { tag: self.sequence, sequence: self.sequence, ..op }];
-            self.batches.unbounded_send(v1::OpBatch { hello: None, ops })?;
-        }
-        let mut codes = BTreeMap::new();
-        while codes.len() < count {
-            let batch = tokio::time::timeout(SILENCE_TIMEOUT, self.replies.message()).await;
-            let batch = batch.context("the leader does not reply")??.context("the leader has closed the stream")?;
-            ensure!(batch.not_leader.is_none(), "the leader has changed");
-            for reply in batch.replies {
-                let code = match reply.result {
-                    Some(v1::reply::Result::Error(error)) => Some(error.typed_code()),
-                    _ => None,
-                };
-                codes.insert(reply.tag, code);
-            }
-        }
-        Ok(codes.into_values().collect())
-    }
-}
-
-/// Returns the largest operation that the leader has not refused for its form, or else any one.
+/// Returns the largest operation that the leader has not refused for its form, if there is one.
 async fn find_largest(
     address: &str,
     schema: &ProtocolSchema,
     kind: &FieldDescriptorProto,
     seed: u64,
-) -> Result<v1::Op> {
+) -> Result<Option<v1::Op>> {
     let mut stream = RawStream::open(address).await?;
     let mut best: Option<(OperationShape, v1::Op)> = None;
     for generation in 0..GENERATIONS {
@@ -103,7 +51,7 @@ async fn find_largest(
             candidates.into_iter().zip(codes).filter(|(_, code)| is_valid(*code)).map(|(candidate, _)| candidate);
         best = valid.chain(best).max_by_key(|(_, op)| op.encoded_len());
     }
-    best.map_or_else(|| OperationShape::new(seed).build(schema, kind), |(_, op)| Ok(op))
+    Ok(best.map(|(_, op)| op))
 }
 
 async fn run_burst(address: &str, op: &v1::Op, requests: usize) -> Result<()> {
@@ -127,7 +75,10 @@ async fn every_kind_of_operation_is_answered_in_a_burst() -> Result<()> {
         for seed in round_seed * KINDS_PER_CLUSTER..(round_seed + 1) * KINDS_PER_CLUSTER {
             let kind = kinds[seed as usize % kinds.len()];
             let context = format!("ASHLAR_TEST_SEED={round_seed}: {}", kind.name());
-            let op = find_largest(&address, &schema, kind, seed).await.context(context.clone())?;
+            let (op, context) = match find_largest(&address, &schema, kind, seed).await.context(context.clone())? {
+                Some(op) => (op, context),
+                None => (OperationShape::new(seed).build(&schema, kind)?, format!("{context} (no valid form)")),
+            };
             // Half of the bursts are as large as possible.
             let share = usize::from(Pattern(seed).bytes(0, 1)[0]).min(128);
             let requests = (MAX_REQUESTS.min(max_bytes / op.encoded_len()) * share / 128).max(1);
