@@ -4,12 +4,13 @@ import asyncio
 import errno
 import gc
 import io
+import json
 import os
 import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, suppress
 
 import fsspec
 import pytest
@@ -49,25 +50,90 @@ def test_explicit_close_replaces_a_file(fs, root, form, compression):
 
 @pytest.mark.parametrize("in_cycle", [False, True])
 @pytest.mark.parametrize(("form", "compression"), FORMS)
-def test_finalizer_completes_a_new_file_and_replaces_none(root, form, compression, in_cycle):
-    def write_and_drop(text):
-        holder = [AshlarFileSystem(skip_instance_cache=True).open(f"{root}/a", f"w{form}", compression=compression)]
+def test_finalizer_completes_a_file_unless_a_close_is_required(root, form, compression, in_cycle):
+    def write_and_drop(text, **options):
+        holder = [AshlarFileSystem(skip_instance_cache=True, **options).open(f"{root}/a", f"w{form}", compression=compression)]
         holder[0].write(content(form, text))
         if in_cycle:
             holder.append(holder)
         del holder
         gc.collect()
 
-    write_and_drop("first")
+    write_and_drop("first", require_close=True)
     with pytest.warns(RuntimeWarning, match=f"{root}/a .* only an explicit close"):
-        write_and_drop("second")
+        write_and_drop("second", require_close=True)
     assert read(AshlarFileSystem(), f"{root}/a", compression) == "first"
+    write_and_drop("third")
+    assert read(AshlarFileSystem(), f"{root}/a", compression) == "third"
+
+
+WRITERS = """
+import asyncio, contextlib, fsspec, gc, json, sys
+from concurrent.futures import ThreadPoolExecutor
+fs, path, fails = fsspec.filesystem("ashlar"), sys.argv[1], sys.argv[2] == "True"
+
+def fill(file):
+    file.write("n")
+    if fails:
+        raise KeyboardInterrupt
+    file.write("ew")
+
+def save():
+    fill(fs.open(path, "w"))
+
+def save_bytes():
+    file = fs.open(path, "wb")
+    file.write(b"n")
+    with contextlib.suppress(KeyError):
+        {}["handled"]
+    if fails:
+        raise KeyboardInterrupt
+    file.write(b"ew")
+
+async def save_later():
+    file = await fs.open_async(path, "wb")
+    await file.write(b"n")
+    if fails:
+        raise ValueError
+    await file.write(b"ew")
+"""
+
+
+@pytest.mark.parametrize("fails", [False, True])
+@pytest.mark.parametrize(
+    "program",
+    [
+        "save()",
+        "save_bytes()",
+        "try: save()\nexcept KeyboardInterrupt: pass",
+        "try: save_bytes()\nexcept KeyboardInterrupt as error: pass",
+        "try: save()\nexcept KeyboardInterrupt as error: kept = error",
+        "file = fs.open(path, 'w'); fill(file)",
+        "file = fs.open(path, 'w')\nwith contextlib.suppress(KeyboardInterrupt): fill(file)\ndel file",
+        "with contextlib.suppress(KeyboardInterrupt): fill(fs.open(path, 'w'))",
+        "future = ThreadPoolExecutor().submit(save_bytes); future.exception(); del future; gc.collect()",
+        "with contextlib.suppress(ValueError): asyncio.run(save_later())",
+    ],
+)
+def test_unclosed_file_replaces_the_old_one_unless_its_writer_fails(fs, root, program, fails):
+    fs.pipe(f"{root}/a", b"old")
+    done = subprocess.run([sys.executable, "-c", WRITERS + program, f"{root}/a", str(fails)], check=False, capture_output=True, text=True)
+    assert (fs.cat(f"{root}/a"), "its writer was interrupted" in done.stderr) == (b"old" if fails else b"new", fails), done.stderr
+
+
+def test_dump_to_a_file_without_a_name_works_as_in_0_3(fs, root):
+    for value in (1, 2):
+        json.dump(value, fs.open(f"{root}/a", "w"))
+        assert fs.cat(f"{root}/a") == str(value).encode()
+    with pytest.warns(RuntimeWarning, match="interrupted"), suppress(TypeError):
+        json.dump([3, object()], fs.open(f"{root}/a", "w"))
+    assert fs.cat(f"{root}/a") == b"2"
 
 
 def test_finalizer_of_a_foreign_wrapper_leaves_the_decision_to_the_file(fs, root):
     fs.pipe(f"{root}/a", b"old")
     with pytest.warns(RuntimeWarning, match="only an explicit close"):
-        fsspec.open(f"ashlar://{root}/a", "w").open().write("half")
+        fsspec.open(f"ashlar://{root}/a", "w", require_close=True).open().write("half")
     assert fs.cat(f"{root}/a") == b"old"
     with fs.open(f"{root}/a", "wb") as file:
         io.TextIOWrapper(file).write("new")
@@ -91,8 +157,9 @@ asynchronous = asyncio.run(fs.open_async(f"{root}/async", "ab"))
 asyncio.run(asynchronous.write(b"data"))
 
 def write_half():
-    with fs.open(f"{root}/half", "wb") as file:
+    with fs.open(f"{root}/half", "wb") as file, fs.open(f"{root}/half.txt", "w") as text:
         file.write(b"half")
+        text.write("half")
         written.set()
         threading.Event().wait()
 
@@ -102,12 +169,12 @@ written.wait()
 """
 
 
-def test_exit_completes_appends_and_new_files(fs, root):
-    fs.pipe(f"{root}/old", b"old")
+def test_exit_completes_files_whose_writers_have_ended(fs, root):
+    fs.pipe({f"{root}/old": b"old", f"{root}/half.txt": b"old"})
     done = subprocess.run([sys.executable, "-c", UNCLOSED, root], check=True, capture_output=True, text=True)
     stored = {name.removeprefix(f"{root}/"): read(fs, name, "infer") for name in fs.find(root)}
-    assert stored == dict.fromkeys(["log", "new", "own.gz", "text", "text.gz", "url", "async"], "data") | {"old": "old"}
-    assert (done.stderr.count("RuntimeWarning: "), f"{root}/old" in done.stderr, f"{root}/half" in done.stderr) == (2, True, True), done.stderr
+    assert stored == dict.fromkeys(["log", "new", "old", "own.gz", "text", "text.gz", "url", "async"], "data") | {"half.txt": "old"}
+    assert (done.stderr.count("RuntimeWarning: "), f"{root}/half.txt" in done.stderr, f"{root}/half " in done.stderr) == (2, True, True), done.stderr
 
 
 @pytest.mark.parametrize(

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import sys
 from types import TracebackType
 from typing import TYPE_CHECKING, Self
 
@@ -69,6 +70,7 @@ class AsyncFileWriter:
 
     async def write(self, data: "ReadableBuffer") -> int:
         view = as_bytes(data)
+        self._handle.writers.record(sys._getframe().f_back)
         await self._run(self._handle.send(view))
         return len(view)
 

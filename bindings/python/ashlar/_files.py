@@ -3,6 +3,7 @@
 import errno
 import io
 import os
+import sys
 import threading
 from collections.abc import Callable
 from types import TracebackType
@@ -129,7 +130,7 @@ class FileWriter(WritableStream):
     """A file that is open for writing, in the process that opened it. Threads may share it.
 
     A new file appears when it is closed. It is discarded if a write fails, or if its `with` block ends with an exception.
-    If it is never closed, it is completed only if it replaces no file.
+    If it is never closed, it is completed too, but replaces no file if an exception has interrupted its writer.
     """
 
     def __init__(self, fs: "AshlarFileSystem", path: str, mode: str, writer: Writer, autocommit: bool) -> None:
@@ -156,6 +157,7 @@ class FileWriter(WritableStream):
         handle.check_process()
         with self._lock:
             handle.check()
+            handle.writers.record(sys._getframe().f_back)
             if len(handle.buffer) + len(view) < WRITE_BUFFER:
                 handle.buffer += view
             else:
@@ -217,7 +219,7 @@ class FileWriter(WritableStream):
     def _mark_failed(self) -> None:
         """Records that the `with` block of a wrapper has ended with an exception."""
         if self.mode != "ab":
-            self._handle.is_abandoned = True
+            self._handle.is_abandoned = self._handle.is_interrupted = True
 
     def __enter__(self) -> Self:
         self._handle.is_in_block = True

@@ -28,6 +28,8 @@ class AshlarFileSystem(BulkOperations, FeedOperations):
         A client configuration file, with the keys if the cluster needs them. The default is `ASHLAR_CONFIG`.
     timeout
         The seconds for which an operation is retried while the cluster is unavailable.
+    require_close
+        Whether a file that is never closed keeps an existing file instead of replacing it.
     """
 
     @property

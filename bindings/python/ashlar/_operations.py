@@ -57,7 +57,10 @@ class PathOperations(AsyncFileSystem):
     mirror_sync_methods = False
     _strip_protocol = _StripProtocol()
 
-    def __init__(self, cluster: str | None = None, config: StrPath | None = None, timeout: float | None = None, **kwargs: Any) -> None:
+    def __init__(
+        self, cluster: str | None = None, config: StrPath | None = None, timeout: float | None = None, *, require_close: bool = False, **kwargs: Any
+    ) -> None:
+        self._require_close = require_close
         self._connection = Connection(cluster, config, timeout)
         self._cluster = cluster
         self._tree = ClusterTree(self._connection)

@@ -4,6 +4,7 @@ A finalizer of a wrapper only passes its data on. The finalizer of the file then
 """
 
 import io
+import sys
 import weakref
 from types import TracebackType
 from typing import TYPE_CHECKING, Any
@@ -45,6 +46,7 @@ class CompressedWriter(WritableStream):
         return int(self._compressor.tell())
 
     def write(self, data: "ReadableBuffer") -> int:
+        self._file._handle.writers.record(sys._getframe().f_back)
         return int(self._compressor.write(data))
 
     def flush(self) -> None:
@@ -73,12 +75,16 @@ class CompressedWriter(WritableStream):
 
 
 class TextWriter(io.TextIOWrapper):
-    """Reports an exception in its `with` block to the file."""
+    """Reports its writers, and an exception in its `with` block, to the file."""
 
     def __init__(self, file: FileWriter, buffer: Any, **options: Any) -> None:
         super().__init__(buffer, **options)
         self._file = file
         _outlive(self, buffer)
+
+    def write(self, text: str, /) -> int:
+        self._file._handle.writers.record(sys._getframe().f_back)
+        return super().write(text)
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None) -> None:
         if kind is not None:

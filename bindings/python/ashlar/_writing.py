@@ -4,12 +4,14 @@ import errno
 import gc
 import io
 import os
+import sys
 import warnings
 import weakref
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
+from ._interruptions import Writers
 from ._native import Connection, Operation, Writer
 
 if TYPE_CHECKING:
@@ -52,6 +54,10 @@ class WriteHandle:
         # Set if the next close is not a sign that the content is complete.
         self.is_abandoned = False
         self.is_in_block = False
+        # Set if the `with` block of a wrapper has ended with an exception, or the program ends in the middle of a writer.
+        self.is_interrupted = False
+        self.writers = Writers()
+        self.writers.record(sys._getframe(2))
         # Set while data is on its way, so it stays set after any exception.
         self.is_incomplete = False
         self._writer = writer
@@ -117,20 +123,28 @@ class WriteHandle:
         _unfinished.discard(self)
         yield self._writer.abort()
 
+    def _obstacle_to_replacing(self) -> str | None:
+        if self.fs._require_close:
+            return "only an explicit close replaces an existing file"
+        if self.is_interrupted or self.writers.were_interrupted():
+            return "its writer was interrupted, and then only an explicit close replaces an existing file"
+        return None
+
     def abandon(self) -> None:
-        """Completes an append, or a file whose name is free. Otherwise, or if that fails, it discards the data and warns."""
+        """Completes a file that was not closed. If that fails, or would replace a file with partial content, it discards the data and warns."""
         if self.is_finished or self.is_inherited:
             return
+        obstacle = self._obstacle_to_replacing()
         try:
             if not self.autocommit:
                 cause = "it was not committed"
             elif self.mode != "ab" and self.is_in_block:
                 cause = "its `with` block has not ended"
             else:
-                wait(self.close(may_replace=False))
+                wait(self.close(may_replace=obstacle is None))
                 return
         except FileExistsError as error:
-            cause = "only an explicit close replaces an existing file" if self.mode == "wb" else str(error)
+            cause = obstacle if obstacle and self.mode == "wb" else str(error)
         except OSError as error:
             cause = str(error)
         with suppress(OSError):
@@ -157,6 +171,7 @@ def end_session(connection: Connection) -> None:
         if handle.fs._connection is not connection or handle.is_inherited:
             continue
         handle.is_abandoned = True
+        handle.is_interrupted |= handle.writers.are_running()
         owner = handle.owner()
         try:
             if isinstance(owner, io.IOBase) and not owner.closed:

@@ -190,9 +190,6 @@ class FinishWriter(Operation):
         """Gives a complete file its name in the reference."""
         if trial.is_excused(file.step, actual) or (actual.error and file.is_disturbed):
             return actual
-        # A finalizer never replaces a file.
-        if self.is_dropped and self.path in trial.tree:
-            return actual
         if self.is_dropped and file.is_disturbed:
             raise Diverged
         check_verdict(actual, attempt(lambda: trial.model(file.step).write(self.path, file.pending)))
