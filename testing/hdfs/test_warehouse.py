@@ -63,10 +63,22 @@ def test_every_listed_name_leads_to_its_file(cluster, web, empty):
     listed = [entry.path for entry in native.list_status("/names")]
     assert listed == [f"/names/{name}" for name in web.list("/names")] and ":" not in "".join(listed)
     assert sorted(native.get_file_info(path).length for path in listed) == [1, 2, 3, 4, 5]
+    assert [web.status(f"/names/{name}")["length"] for name in names[:3]] == [1, 2, 3]
     for path in listed:
         native.rename(path, f"{path}.moved", False)
     for name in names:
         cluster.run("fs", "rm", f"/names/{name}.moved")
+
+
+def test_names_are_listed_as_in_0_3_without_escapes(tmp_path):
+    with HdfsCluster(ASHLAR, tmp_path / "cluster", nodes=1, gateways=1, settings=SUPERUSER, datanodes=1) as cluster:
+        cluster.variables["ASHLAR_HDFS__ESCAPE_NAMES"] = "false"
+        cluster.start()
+        web = hdfs.InsecureClient(f"http://{cluster.address}", user="root")
+        for name in ("10:00", "11\uf03a00"):
+            web.write(f"/names/{name}/file", name.encode())
+        assert web.list("/names") == cluster.run("fs", "ls", "/names").replace("/", "").split() == ["10:00", "11\uf03a00"]
+        assert web.status("/names/10\uf03a00/file")["length"] == 5
 
 
 def test_listing_of_huge_files_needs_little_memory(cluster, wire, web, empty):

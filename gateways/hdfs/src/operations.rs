@@ -12,6 +12,7 @@ mod locations;
 mod names;
 pub(crate) mod paths;
 mod snapshots;
+mod spellings;
 pub(crate) mod storage_policies;
 pub(crate) mod streams;
 mod writing;
@@ -34,7 +35,6 @@ use crate::settings::{HdfsSettings, Protection};
 pub(crate) use cluster::block_condition;
 pub(crate) use listing::{ACL_FLAG, ENCRYPTED_FLAG, SNAPSHOT_FLAG};
 pub(crate) use names::{append_error, creation_error, delete_entries};
-pub(crate) use paths::place;
 pub(crate) use writing::{CREATE, OVERWRITE};
 
 /// The alternative to the erasure coding policies of HDFS.
@@ -89,7 +89,7 @@ impl Call {
     /// Opens a file with all bytes that its writer has flushed.
     pub(crate) async fn open(&self, path: &str) -> Result<FileReader> {
         self.check_raw_content(path).await?;
-        let file = self.client().open_pinned(place(path)?).await?;
+        let file = self.client().open_pinned(self.place(path).await?).await?;
         let length = self.relay.flushed_length(file.attributes()).await.map_err(|error| error.about(path))?;
         if length == file.attributes().length.get() {
             return Ok(file);

@@ -63,6 +63,8 @@ pub struct HdfsSettings {
     pub trash_interval: Duration,
     /// Whether WebHDFS replies to `OPEN` and `GETFILECHECKSUM` with a redirect, as HDFS does.
     pub redirect_reads: bool,
+    /// Whether listings escape the names that Hadoop's Java client cannot express, such as those with a colon.
+    pub escape_names: bool,
     /// A connection without a call in progress is closed after this time without traffic.
     #[serde(with = "types::duration")]
     pub idle_timeout: Duration,
@@ -253,6 +255,7 @@ impl Default for HdfsSettings {
             hadoop_permissions: false,
             trash_interval: Duration::ZERO,
             redirect_reads: false,
+            escape_names: true,
             idle_timeout: Duration::from_secs(120),
             stream_timeout: Duration::from_secs(600),
             header_timeout: Duration::from_secs(10),

@@ -7,7 +7,8 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use client::{Client, FileReader, InodeId, Place};
 
 use super::DataConnection;
-use crate::operations::{checksum_format, place};
+use crate::operations::checksum_format;
+use crate::operations::paths::place;
 use crate::protocol::checksum::{self, BlockDigest, ChecksumFormat};
 use crate::protocol::exception::{ExceptionClass, Result};
 use crate::protocol::frames;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use client::{Acl, Attributes, InodeId, Place};
 use types::acl::{AclEntries, Named, Permissions};
 
+use super::Call;
 use super::listing::MODE_BITS;
-use super::{Call, place};
 use crate::protocol::exception::{ExceptionClass, Result};
 use crate::protocol::messages::{
     AclEntry, AclKind, AclRequest, AclResponse, AclStatus, Empty, PathRequest, Permission,
@@ -106,7 +106,7 @@ impl Call {
 
     async fn edit_acl(&self, request: AclRequest, operation: AclEdit) -> Result<Empty> {
         let [for_access, for_default] = self.parse_entries(&request.entries).await?;
-        let (file, access, default) = self.lists(place(&request.path)?).await?;
+        let (file, access, default) = self.lists(self.place(&request.path).await?).await?;
         if !for_default.is_empty() && !file.is_directory() && operation != AclEdit::Remove {
             return Err(ExceptionClass::Acl.with("Invalid ACL: only directories may have a default ACL"));
         }
@@ -153,12 +153,12 @@ impl Call {
     }
 
     pub(crate) async fn remove_default_acl(&self, request: PathRequest) -> Result<Empty> {
-        let file = self.client().stat(place(&request.path)?).await?;
+        let file = self.client().stat(self.place(&request.path).await?).await?;
         self.remove_default_list(&request.path, &file).await
     }
 
     pub(crate) async fn remove_acl(&self, request: PathRequest) -> Result<Empty> {
-        let (file, access, _) = self.lists(place(&request.path)?).await?;
+        let (file, access, _) = self.lists(self.place(&request.path).await?).await?;
         let minimal = |old: &Acl| -> Result<Acl> {
             Ok(Acl::of_mode(old.owner().bits() << 6 | old.group().bits() << 3 | old.others().bits()))
         };
@@ -196,7 +196,7 @@ impl Call {
 
     /// Lists the entries that the mode does not show.
     pub(crate) async fn acl_status(&self, request: PathRequest) -> Result<AclResponse> {
-        let (file, access, default) = self.lists(place(&request.path)?).await?;
+        let (file, access, default) = self.lists(self.place(&request.path).await?).await?;
         let mut extended = entries_of(&access);
         extended.retain(|key, _| access.is_extended() && ![OWNER, MASK, OTHER].contains(key));
         let entries = self.named_entries(extended, default.as_ref()).await?;

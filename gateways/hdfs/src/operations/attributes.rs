@@ -2,8 +2,8 @@
 
 use client::{AttrChange, Attributes, Code, Kind, Quota, Timestamp};
 
+use super::Call;
 use super::listing::MODE_BITS;
-use super::{Call, place};
 use crate::protocol::exception::{ExceptionClass, Result};
 use crate::protocol::messages::{
     BoolResponse, ContentSummary, ContentSummaryResponse, Empty, NumberResponse, PathAndNumber, PathRequest,
@@ -32,7 +32,7 @@ fn quota_limit(requested: i64, current: Option<u64>, own: i64) -> Result<Option<
 impl Call {
     /// Returns the attributes of a regular file.
     pub(crate) async fn file(&self, path: &str) -> Result<Attributes> {
-        let file = self.client().stat(place(path)?).await?;
+        let file = self.client().stat(self.place(path).await?).await?;
         if file.kind == Kind::File {
             Ok(file)
         } else {
@@ -48,12 +48,12 @@ impl Call {
     }
 
     async fn change(&self, path: &str, change: AttrChange) -> Result<Empty> {
-        Ok(self.client().set_attr(place(path)?, change).await.map(|_| Empty {})?)
+        Ok(self.client().set_attr(self.place(path).await?, change).await.map(|_| Empty {})?)
     }
 
     pub(crate) async fn set_permission(&self, request: SetPermissionRequest) -> Result<Empty> {
         // Clients of HDFS cannot see the setgid bit, by which a directory passes on its group.
-        let current = self.client().stat(place(&request.path)?).await?;
+        let current = self.client().stat(self.place(&request.path).await?).await?;
         let kept = |file: &Attributes| if file.is_directory() { file.mode & !MODE_BITS } else { 0 };
         let changed =
             self.client().update_mode(current, |file| Some(request.permission.mode & MODE_BITS | kept(file))).await;
@@ -82,7 +82,7 @@ impl Call {
 
     pub(crate) async fn set_replication(&self, request: PathAndNumber) -> Result<BoolResponse> {
         let change = AttrChange { replication: Some(replication(request.number)?), ..AttrChange::default() };
-        match self.client().set_attr(place(&request.path)?, change).await {
+        match self.client().set_attr(self.place(&request.path).await?, change).await {
             Err(error) if matches!(error.code(), Code::NotFound | Code::IsDirectory) => {
                 Ok(BoolResponse { result: false })
             }
@@ -91,7 +91,11 @@ impl Call {
     }
 
     pub(crate) async fn check_access(&self, request: PathAndNumber) -> Result<Empty> {
-        Ok(self.client().access(place(&request.path)?, (request.number & 7) as u32).await.map(|()| Empty {})?)
+        Ok(self
+            .client()
+            .access(self.place(&request.path).await?, (request.number & 7) as u32)
+            .await
+            .map(|()| Empty {})?)
     }
 
     pub(crate) async fn preferred_block_size(&self, request: PathRequest) -> Result<NumberResponse> {
@@ -100,7 +104,7 @@ impl Call {
 
     /// HDFS counts a directory itself, in its summary and in its quota.
     pub(crate) async fn content_summary(&self, request: PathRequest) -> Result<ContentSummaryResponse> {
-        let found = self.client().stat(place(&request.path)?).await?;
+        let found = self.client().stat(self.place(&request.path).await?).await?;
         let limit = |limit: Option<u64>| limit.map_or(UNLIMITED, |limit| i64::try_from(limit).unwrap_or(UNCHANGED - 1));
         let Quota { raw_bytes, inodes } = found.quota.unwrap_or_default();
         let (length, files, directories, space) = match found.usage {
@@ -122,7 +126,7 @@ impl Call {
         if request.storage_type.is_some() {
             return Err(ExceptionClass::Unsupported.with("quotas by storage type are not supported"));
         }
-        let directory = self.client().stat(place(&request.path)?).await?;
+        let directory = self.client().stat(self.place(&request.path).await?).await?;
         if !directory.is_directory() {
             return Err(ExceptionClass::NotDirectory.with(&request.path));
         }

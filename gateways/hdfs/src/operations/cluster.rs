@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use client::{BlockCondition, DatanodeReport, DetailedFinding, Found, Fsck, Liveness, Service};
 
-use super::paths::{self, path};
-use super::{Call, place};
+use super::Call;
+use super::paths;
 use crate::protocol::checksum::ChecksumFormat;
 use crate::protocol::exception::{ExceptionClass, Result};
 use crate::protocol::messages::{
@@ -87,8 +87,9 @@ impl Call {
     /// Begins to check a tree. With `all_blocks`, the findings include healthy blocks.
     pub(crate) async fn fsck(&self, tree: &str, all_blocks: bool) -> Result<Fsck> {
         self.check_superuser()?;
-        self.client().stat(path(tree)?).await?;
-        Ok(self.client().admin().fsck(&path(tree)?, all_blocks, false).await?)
+        let tree = self.locate(tree).await?.absolute()?;
+        self.client().stat(&tree).await?;
+        Ok(self.client().admin().fsck(&tree, all_blocks, false).await?)
     }
 
     /// Checks a tree, and returns its files that have a block which can be neither read nor decoded.
@@ -127,7 +128,7 @@ impl Call {
 
     /// Returns an empty response if the path exists, for queries about unsupported features.
     pub(crate) async fn empty_response_for_path(&self, request: PathRequest) -> Result<Empty> {
-        Ok(self.client().stat(place(&request.path)?).await.map(|_| Empty {})?)
+        Ok(self.client().stat(self.place(&request.path).await?).await.map(|_| Empty {})?)
     }
 
     /// Lists reencryptions, cache pools or cache directives, of which there are none.

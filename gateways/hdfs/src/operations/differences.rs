@@ -54,7 +54,7 @@ impl Call {
 
     /// Returns the nearest directory at or above a path that has a snapshot of this name, and the relative path below it.
     async fn snapshot_root(&self, path: &str, name: &str) -> Result<(HadoopPath, Vec<u8>)> {
-        let mut directory = HadoopPath::parse(path)?;
+        let mut directory = self.locate(path).await?;
         let mut below: Vec<Name> = Vec::new();
         self.client().stat(&directory).await?;
         loop {

@@ -4,8 +4,9 @@ use client::{Attributes, Code, InodeStatus, Kind, Name, Timestamp};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use prost::Message as _;
 
+use super::Call;
 use super::locations::blocks_in_listing;
-use super::{Call, paths, place};
+use super::paths::{self, HadoopPath};
 use crate::protocol::exception::{ExceptionClass, Result};
 use crate::protocol::messages::{
     BatchedListing, BatchedListingCursor, BatchedListingRequest, BatchedListingResponse, FileStatus, FileType, Listing,
@@ -112,33 +113,34 @@ impl Call {
     }
 
     pub(crate) async fn file_info(&self, request: PathRequest) -> Result<StatusResponse> {
-        self.optional_status(self.client().status(place(&request.path)?).await).await
+        self.optional_status(self.client().status(self.place(&request.path).await?).await).await
     }
 
     pub(crate) async fn link_info(&self, request: PathRequest) -> Result<StatusResponse> {
-        self.optional_status(self.client().link_status(place(&request.path)?).await).await
+        self.optional_status(self.client().link_status(self.place(&request.path).await?).await).await
     }
 
     pub(crate) async fn link_target(&self, request: PathRequest) -> Result<TextMessage> {
-        let target = self.client().read_link(place(&request.path)?).await?;
+        let target = self.client().read_link(self.place(&request.path).await?).await?;
         Ok(TextMessage { text: paths::escape_target(&target) })
     }
 
     pub(crate) async fn located_file_info(&self, request: PathRequest) -> Result<StatusResponse> {
-        let Some(found) = existing(self.client().status(place(&request.path)?).await)? else {
+        let path = self.locate(&request.path).await?;
+        let Some(found) = existing(self.client().status(&path).await)? else {
             return Ok(StatusResponse { status: None });
         };
         self.check_raw_content(&request.path).await?;
-        let entry = self.entry_status(&request.path, b"", found, true).await?;
+        let entry = self.entry_status(&path.escaped(), b"", found, true).await?;
         Ok(StatusResponse { status: Some(entry) })
     }
 
     /// Replaces a symbolic link with its target, as every other operation does, if that can be reached.
-    async fn follow_link(&self, directory: &str, name: &Name, found: InodeStatus) -> Result<InodeStatus> {
+    async fn follow_link(&self, directory: &HadoopPath, name: &Name, found: InodeStatus) -> Result<InodeStatus> {
         if found.attributes.kind != Kind::Symlink {
             return Ok(found);
         }
-        match self.client().status(place(&paths::child(directory, name.as_bytes()))?).await {
+        match self.client().status(&directory.join(name.clone())?).await {
             Err(error)
                 if matches!(
                     error.code(),
@@ -167,13 +169,14 @@ impl Call {
 
     pub(crate) async fn listing(&self, request: ListingRequest) -> Result<ListingResponse> {
         let ListingRequest { path, after, with_locations } = &request;
-        let after = paths::unescape(&String::from_utf8_lossy(after));
-        let (mut entries, more) = match self.client().status_page(place(path)?, &after).await {
+        let directory = &self.locate(path).await?;
+        let path = &directory.escaped();
+        let (mut entries, more) = match self.client().status_page(directory, &self.listing_cursor(after)).await {
             Ok(page) => page,
             Err(error) if error.code() == Code::NotFound => return Ok(ListingResponse { listing: None }),
             Err(error) if error.code() == Code::NotDirectory => {
                 // A file is listed as one entry without a name.
-                let file = self.client().status(place(path)?).await?;
+                let file = self.client().status(directory).await?;
                 let entries = vec![self.entry_status(path, b"", file, *with_locations).await?];
                 return Ok(ListingResponse { listing: Some(Listing { entries, remaining: 0 }) });
             }
@@ -181,21 +184,29 @@ impl Call {
         };
         if entries.iter().any(|(_, found)| found.attributes.kind == Kind::Symlink) {
             let followed = stream::iter(entries).map(|(name, found)| async move {
-                self.follow_link(path, &name, found).await.map(|found| (name, found))
+                self.follow_link(directory, &name, found).await.map(|found| (name, found))
             });
             entries = followed.buffered(CONCURRENT_ENTRIES).try_collect().await?;
         }
-        if !with_locations {
-            let entries = self.plain_statuses(&entries).await?;
-            return Ok(ListingResponse { listing: Some(Listing { entries, remaining: more.into() }) });
-        }
-        let fitting = entries_within_budget(entries.iter().map(|(_, found)| blocks_in_listing(&found.attributes)));
-        let remaining = (more || fitting < entries.len()).into();
-        let statuses = stream::iter(entries).take(fitting).map(|(name, found)| async move {
-            self.entry_status(&paths::child(path, name.as_bytes()), name.as_bytes(), found, true).await
-        });
-        let entries = statuses.buffered(CONCURRENT_ENTRIES).try_collect().await?;
-        Ok(ListingResponse { listing: Some(Listing { entries, remaining }) })
+        let mut statuses = if *with_locations {
+            let fitting = entries_within_budget(entries.iter().map(|(_, found)| blocks_in_listing(&found.attributes)));
+            let statuses = stream::iter(entries[..fitting].to_vec()).map(|(name, found)| async move {
+                self.entry_status(&paths::child(path, name.as_bytes()), name.as_bytes(), found, true).await
+            });
+            statuses.buffered(CONCURRENT_ENTRIES).try_collect().await?
+        } else {
+            self.plain_statuses(&entries).await?
+        };
+        let remaining = (more || statuses.len() < entries.len()).into();
+        let escaped = entries.iter().zip(&mut statuses).filter(|((name, _), status)| status.name != name.as_bytes());
+        let respellings: Vec<_> = escaped.map(|((name, _), status)| self.respell(directory, name, status)).collect();
+        stream::iter(respellings).buffered(CONCURRENT_ENTRIES).try_collect::<()>().await?;
+        Ok(ListingResponse { listing: Some(Listing { entries: statuses, remaining }) })
+    }
+
+    async fn respell(&self, directory: &HadoopPath, stored: &Name, status: &mut FileStatus) -> Result<()> {
+        status.name = self.listed_name(directory, stored).await?;
+        Ok(())
     }
 
     /// Converts entries that need no further query. Neighbors usually have the same owner.

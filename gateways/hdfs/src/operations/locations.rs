@@ -6,8 +6,8 @@ use std::ops::Range;
 use client::{Attributes, ByteSize, Code, ExtentLocation, InodeId, Kind, LocatedContent, LocatedFile};
 use types::Reason;
 
+use super::Call;
 use super::block_pool::BlockPool;
-use super::{Call, place};
 use crate::identity::AuthMethod;
 use crate::identity::block_token::{self, TokenLayout};
 use crate::peers::GatewayAddress;
@@ -188,11 +188,14 @@ impl Call {
     pub(crate) async fn block_locations(&self, request: LocationsRequest) -> Result<LocationsResponse> {
         self.check_raw_content(&request.path).await?;
         let range = request.offset..request.offset.saturating_add(request.length);
-        let located = self.client().locate_content(place(&request.path)?, range.clone()).await?;
+        let path = self.locate(&request.path).await?;
+        let located = self.client().locate_content(&path, range.clone()).await?;
         let length =
             self.relay.flushed_length(&located.attributes).await.map_err(|error| error.about(&request.path))?;
         let file = Attributes { length: ByteSize::new(length), ..located.attributes.clone() };
-        Ok(LocationsResponse { locations: Some(self.blocks(&request.path, &file, Some(&located), range, TOKEN_MAP)?) })
+        Ok(LocationsResponse {
+            locations: Some(self.blocks(&path.escaped(), &file, Some(&located), range, TOKEN_MAP)?),
+        })
     }
 
     /// Returns the blocks of a file that the caller may list but perhaps not read.

@@ -77,7 +77,7 @@ impl Call {
     }
 
     pub(crate) async fn mkdirs(&self, request: MkdirsRequest) -> Result<BoolResponse> {
-        let path = HadoopPath::parse(&request.path)?;
+        let path = self.locate(&request.path).await?;
         let (mode, umask) = mode_and_umask(request.masked, request.unmasked);
         // Jobs often recreate existing directories, and a query is cheaper than a change.
         if request.parents && self.is_directory(&path).await? {
@@ -106,8 +106,8 @@ impl Call {
 
     /// Moves into a destination that is a directory, and reports most failures as `false`.
     pub(crate) async fn rename(&self, request: RenameRequest) -> Result<BoolResponse> {
-        let from = HadoopPath::parse(&request.from)?;
-        let to = HadoopPath::parse(&request.to)?;
+        let from = self.locate(&request.from).await?;
+        let to = self.locate(&request.to).await?;
         let Some((_, name)) = from.split_last() else { return Ok(BoolResponse { result: false }) };
         if from == to {
             return Ok(BoolResponse { result: self.examine(&from, &to).await?.0 == Some(false) });
@@ -129,8 +129,8 @@ impl Call {
     }
 
     pub(crate) async fn rename2(&self, request: RenameRequest) -> Result<Empty> {
-        let from = HadoopPath::parse(&request.from)?;
-        let to = HadoopPath::parse(&request.to)?;
+        let from = self.locate(&request.from).await?;
+        let to = self.locate(&request.to).await?;
         if from == to {
             self.client().lstat(&from).await?;
             return Err(
@@ -152,7 +152,7 @@ impl Call {
     }
 
     pub(crate) async fn delete(&self, request: DeleteRequest) -> Result<BoolResponse> {
-        let path = HadoopPath::parse(&request.path)?;
+        let path = self.locate(&request.path).await?;
         if path.is_root() {
             let has_entries = !request.recursive && !self.client().list_page(&path, b"").await?.0.is_empty();
             return if has_entries {
@@ -177,7 +177,7 @@ impl Call {
     }
 
     pub(crate) async fn create_symlink(&self, request: SymlinkRequest) -> Result<Empty> {
-        let path = HadoopPath::parse(&request.path)?;
+        let path = self.locate(&request.path).await?;
         if let Some((parent, _)) = path.split_last().filter(|_| request.parents) {
             self.client()
                 .mkdir(&parent, MkdirOptions { parents: true, ..MkdirOptions::default() })

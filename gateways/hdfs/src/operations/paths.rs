@@ -1,7 +1,8 @@
 //! The paths of HDFS, and the escapes for names that Hadoop cannot express.
 //!
 //! A colon appears as U+F03A, as in Cygwin and WSL. A byte that is not UTF-8 appears as U+10FE00 plus its value, and so do the
-//! bytes of these characters themselves. Every stored name thus has one escaped form, which leads back to it.
+//! bytes of these characters themselves. Every stored name thus has an escaped form, which leads back to it unless another entry has
+//! that form as its stored name (module `spellings`).
 
 use std::fmt;
 
@@ -14,6 +15,8 @@ const BY_INODE: &str = "/.reserved/.inodes/";
 const RAW: &str = "/.reserved/raw";
 const ESCAPED_COLON: char = '\u{f03a}';
 const ESCAPED_BYTES: u32 = 0x10_fe00;
+/// The second form of a colon, which is escaped like a byte.
+const COLON_AS_BYTE: &str = "\u{10fe3a}";
 
 /// Returns a stored name or path as clients see it.
 pub(crate) fn escape(stored: &[u8]) -> String {
@@ -34,6 +37,16 @@ pub(crate) fn escape(stored: &[u8]) -> String {
     text
 }
 
+/// Returns another escaped form of a name with a colon.
+pub(super) fn escape_otherwise(stored: &[u8]) -> String {
+    escape(stored).replace(ESCAPED_COLON, COLON_AS_BYTE)
+}
+
+/// Returns whether a name or path of a client differs from its stored form.
+pub(super) fn has_escapes(text: &str) -> bool {
+    !text.is_ascii() && text.chars().any(|character| escaped_byte(character).is_some())
+}
+
 /// Returns the stored form of a name or path of a client. A plain colon stays one.
 pub(crate) fn unescape(text: &str) -> Vec<u8> {
     let mut stored = Vec::with_capacity(text.len());
@@ -50,7 +63,7 @@ fn escaped_byte(character: char) -> Option<u8> {
     if character == ESCAPED_COLON {
         return Some(b':');
     }
-    u8::try_from(u32::from(character).checked_sub(ESCAPED_BYTES)?).ok().filter(|byte| !byte.is_ascii())
+    u8::try_from(u32::from(character).checked_sub(ESCAPED_BYTES)?).ok().filter(|byte| !byte.is_ascii() || *byte == b':')
 }
 
 /// Returns the target of a symbolic link as clients see it. Hadoop's own links may point to URIs.
@@ -75,6 +88,20 @@ impl HadoopPath {
         let number = number.parse::<i64>().ok().filter(|number| *number > 0).ok_or_else(missing)?;
         let below = Path::parse(&unescape(below)).map_err(|error| invalid(text, &error))?;
         Ok(Self { base: InodeId::new(number.unsigned_abs()), below })
+    }
+
+    /// Returns the text that [`place`] reads as this path.
+    pub(super) fn escaped(&self) -> String {
+        let below = escape(&self.below.to_bytes());
+        if self.base == InodeId::ROOT { below } else { format!("{BY_INODE}{}{below}", self.base.get()) }
+    }
+
+    pub(super) fn absolute(self) -> Result<Path> {
+        if self.base == InodeId::ROOT {
+            Ok(self.below)
+        } else {
+            Err(invalid(&self.to_string(), &"it begins at an inode"))
+        }
     }
 
     pub(super) fn is_root(&self) -> bool {
@@ -116,7 +143,7 @@ pub(super) fn is_raw(text: &str) -> bool {
 }
 
 /// Parses an absolute path.
-pub(crate) fn path(text: &str) -> Result<Path> {
+fn path(text: &str) -> Result<Path> {
     if !text.starts_with('/') {
         return Err(invalid(text, &"it is not absolute"));
     }
@@ -124,7 +151,7 @@ pub(crate) fn path(text: &str) -> Result<Path> {
     Path::parse(&unescape(plain)).map_err(|error| invalid(text, &error))
 }
 
-/// Parses an absolute path, or one that begins at an inode.
+/// Parses an absolute path, or one that begins at an inode. It takes every escape for one, whichever entries exist.
 pub(crate) fn place(text: &str) -> Result<Place> {
     HadoopPath::parse(text).map(|HadoopPath { base, below }| Place::below(base, below))
 }
@@ -147,6 +174,9 @@ mod tests {
         }
         assert_eq!(place("/.reserved/.inodes/7"), Ok(InodeId::new(7).into()));
         assert_eq!(place("/.reserved/.inodes/7/a/b").expect("valid").to_string(), "ino_7:/a/b");
+        for text in ["/", "/a\u{f03a}/b", "/.reserved/.inodes/7/a\u{f03a}"] {
+            assert_eq!(HadoopPath::parse(text).expect("valid").escaped(), text);
+        }
     }
 
     #[test]
@@ -155,7 +185,10 @@ mod tests {
             [&b"a"[..], b":", b"%3A", "é".as_bytes(), b"\xc3", b"\xff", "\u{f03a}".as_bytes(), "\u{10feff}".as_bytes()];
         for stored in pieces.iter().flat_map(|first| pieces.map(|second| [*first, second].concat())) {
             let escaped = escape(&stored);
-            assert!(!escaped.contains(':') && unescape(&escaped) == stored, "{stored:?}");
+            for form in [escaped, escape_otherwise(&stored)] {
+                assert!(!form.contains(':') && unescape(&form) == stored, "{stored:?}");
+                assert_eq!(has_escapes(&form), form.as_bytes() != stored, "{stored:?}");
+            }
         }
         for ordinary in ["time=10%3A00", "é\u{f0b7}", "\u{10fe2f}"] {
             assert_eq!((escape(ordinary.as_bytes()), unescape(ordinary)), (ordinary.to_owned(), ordinary.into()));

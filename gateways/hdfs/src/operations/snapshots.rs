@@ -2,7 +2,7 @@
 
 use client::Code;
 
-use super::{Call, paths, place};
+use super::{Call, paths};
 use crate::protocol::exception::{Exception, ExceptionClass, Result};
 use crate::protocol::messages::{
     Empty, PathAndName, PathRequest, RenameSnapshotRequest, SnapshotDirectories, SnapshotDirectoriesResponse,
@@ -31,36 +31,46 @@ pub(super) fn stored_name(name: &str) -> String {
 impl Call {
     pub(crate) async fn allow_snapshots(&self, request: PathRequest) -> Result<Empty> {
         self.check_superuser()?;
-        if self.client().snapshots(place(&request.path)?).await?.is_none() {
-            self.client().allow_snapshots(place(&request.path)?, MAX_SNAPSHOTS).await.map_err(snapshot_error)?;
+        if self.client().snapshots(self.place(&request.path).await?).await?.is_none() {
+            self.client()
+                .allow_snapshots(self.place(&request.path).await?, MAX_SNAPSHOTS)
+                .await
+                .map_err(snapshot_error)?;
         }
         Ok(Empty {})
     }
 
     pub(crate) async fn disallow_snapshots(&self, request: PathRequest) -> Result<Empty> {
         self.check_superuser()?;
-        self.client().allow_snapshots(place(&request.path)?, 0).await.map(|()| Empty {}).map_err(snapshot_error)
+        self.client()
+            .allow_snapshots(self.place(&request.path).await?, 0)
+            .await
+            .map(|()| Empty {})
+            .map_err(snapshot_error)
     }
 
     pub(crate) async fn create_snapshot(&self, request: PathAndName) -> Result<TextMessage> {
         let by_time = || jiff::Timestamp::now().strftime("s%Y%m%d-%H%M%S%.3f").to_string();
         let name = request.name.filter(|name| !name.is_empty()).unwrap_or_else(by_time);
-        let snapshot =
-            self.client().create_snapshot(place(&request.path)?, &stored_name(&name)).await.map_err(snapshot_error)?;
+        let snapshot = self
+            .client()
+            .create_snapshot(self.place(&request.path).await?, &stored_name(&name))
+            .await
+            .map_err(snapshot_error)?;
         Ok(TextMessage { text: paths::child(&paths::child(&request.path, b".snapshot"), snapshot.name.as_bytes()) })
     }
 
     pub(crate) async fn rename_snapshot(&self, request: RenameSnapshotRequest) -> Result<Empty> {
         let renamed = self
             .client()
-            .rename_snapshot(place(&request.path)?, &stored_name(&request.from), &stored_name(&request.to))
+            .rename_snapshot(self.place(&request.path).await?, &stored_name(&request.from), &stored_name(&request.to))
             .await;
         renamed.map(|()| Empty {}).map_err(snapshot_error)
     }
 
     pub(crate) async fn delete_snapshot(&self, request: PathAndName) -> Result<Empty> {
         self.client()
-            .delete_snapshot(place(&request.path)?, &stored_name(request.name()))
+            .delete_snapshot(self.place(&request.path).await?, &stored_name(request.name()))
             .await
             .map(|()| Empty {})
             .map_err(snapshot_error)
@@ -87,7 +97,7 @@ impl Call {
     pub(crate) async fn snapshots(&self, request: PathRequest) -> Result<SnapshotsResponse> {
         let missing =
             || ExceptionClass::Snapshot.with(format!("Directory is not a snapshottable directory: {}", request.path));
-        let directory = self.client().snapshots(place(&request.path)?).await?.ok_or_else(missing)?;
+        let directory = self.client().snapshots(self.place(&request.path).await?).await?.ok_or_else(missing)?;
         let mut snapshots = Vec::new();
         for snapshot in directory.snapshots {
             let attributes = client::Attributes { mtime: snapshot.created, ..self.client().stat(snapshot.root).await? };

@@ -3,8 +3,8 @@
 use client::{ClassCatalog, Code, InodeId, InodeStatus, Kind, Medium, StorageClass};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
+use super::Call;
 use super::locations::STORAGE_DISK;
-use super::{Call, paths, place};
 use crate::protocol::exception::{ExceptionClass, Result};
 use crate::protocol::messages::{Empty, PathAndName, PathRequest, StoragePolicies, StoragePolicy, StorageTypes};
 
@@ -80,7 +80,7 @@ impl Call {
     }
 
     pub(crate) async fn storage_policy(&self, request: PathRequest) -> Result<StoragePolicies> {
-        let class = self.class_in_force(&self.client().status(place(&request.path)?).await?).await?;
+        let class = self.class_in_force(&self.client().status(self.place(&request.path).await?).await?).await?;
         let catalog = self.state.classes.current().await?;
         let class = catalog.find(class.as_ref().unwrap_or(&catalog.default));
         Ok(StoragePolicies { policies: class.map(|class| policy(&catalog, class)).into_iter().collect() })
@@ -89,7 +89,7 @@ impl Call {
     pub(crate) async fn set_storage_policy(&self, request: PathAndName) -> Result<Empty> {
         let catalog = self.state.classes.current().await?;
         let class = class_of(&catalog, request.name())?;
-        let found = self.client().status(place(&request.path)?).await?;
+        let found = self.client().status(self.place(&request.path).await?).await?;
         let is_in_force = *self.class_in_force(&found).await?.as_ref().unwrap_or(&catalog.default) == class;
         match self.change_class(&found, Some(class)).await {
             // Applications set the policy that is already in force, without the right or the cluster level to change it.
@@ -102,7 +102,7 @@ impl Call {
     }
 
     pub(crate) async fn unset_storage_policy(&self, request: PathRequest) -> Result<Empty> {
-        let found = self.client().status(place(&request.path)?).await?;
+        let found = self.client().status(self.place(&request.path).await?).await?;
         if found.storage_class.is_none() {
             return Ok(Empty {});
         }
@@ -117,7 +117,7 @@ impl Call {
 
     /// Assigns the directory's class to files that have no class. The leader moves and codes blocks without a request.
     pub(crate) async fn satisfy_storage_policy(&self, request: PathRequest) -> Result<Empty> {
-        let found = self.client().status(place(&request.path)?).await?;
+        let found = self.client().status(self.place(&request.path).await?).await?;
         if found.attributes.is_directory() {
             let new = self.class_in_force(&found).await?;
             self.change_tree(ClassInheritance { directory: found.attributes.inode, old: None, new }, true).await?;
@@ -159,7 +159,7 @@ impl Call {
 
     /// Returns the class in force in the parent of a path.
     async fn inherited_class(&self, path: &str) -> Result<Option<String>> {
-        let path = paths::HadoopPath::parse(path)?;
+        let path = self.locate(path).await?;
         let Some((parent, _)) = path.split_last() else { return Ok(None) };
         self.class_in_force(&self.client().status(&parent).await?).await
     }

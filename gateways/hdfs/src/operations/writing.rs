@@ -13,7 +13,7 @@ use super::block_pool::BlockPool;
 use super::listing::existing;
 use super::locations::{FIRST_GENERATION, is_at, node};
 use super::names::{append_error, creation_error, mode_and_umask};
-use super::{Call, NO_ERASURE_CODING, paths, place};
+use super::{Call, NO_ERASURE_CODING, paths};
 use crate::protocol::exception::{Exception, ExceptionClass, Result};
 use crate::protocol::messages::{
     AbandonBlockRequest, AddBlockRequest, AdditionalNodeRequest, AppendResponse, BadBlocksRequest, Block, BlockClaims,
@@ -72,7 +72,7 @@ impl Call {
     }
 
     pub(crate) async fn create(&self, request: CreateRequest) -> Result<StatusResponse> {
-        let target = place(&request.path)?;
+        let target = self.place(&request.path).await?;
         self.check_raw_creation(&request.path).await?;
         if request.flags & CREATE == 0 {
             self.client().stat(&target).await?;
@@ -97,7 +97,7 @@ impl Call {
     /// Hadoop's programs expect to be the only writer of a file, but mounts and disks take no lease.
     pub(crate) async fn check_no_writer_handle(&self, path: &str) -> Result<()> {
         // The operation that follows reports what is wrong with the path.
-        let Ok(file) = self.client().stat(place(path)?).await else { return Ok(()) };
+        let Ok(file) = self.client().stat(self.place(path).await?).await else { return Ok(()) };
         Ok(self.relay.check_no_writer_handle(&file).await.map_err(|error| error.about(path))?)
     }
 
@@ -105,7 +105,7 @@ impl Call {
     pub(crate) async fn append(&self, request: PathAndName) -> Result<AppendResponse> {
         self.check_raw_content(&request.path).await?;
         self.check_no_writer_handle(&request.path).await?;
-        match self.writer(request.name()).append(place(&request.path)?).await {
+        match self.writer(request.name()).append(self.place(&request.path).await?).await {
             Ok(Some(file)) => Ok(AppendResponse { status: Some(self.status_of(b"", &file).await?) }),
             Ok(None) => Err(ExceptionClass::RecoveryInProgress.with(format!(
                 "Failed to APPEND_FILE {} because lease recovery is in progress. Try again later.",
@@ -260,7 +260,7 @@ impl Call {
     }
 
     pub(crate) async fn recover_lease(&self, request: PathRequest) -> Result<BoolResponse> {
-        Ok(BoolResponse { result: self.client().start_lease_recovery(place(&request.path)?).await? })
+        Ok(BoolResponse { result: self.client().start_lease_recovery(self.place(&request.path).await?).await? })
     }
 
     pub(crate) async fn is_file_closed(&self, request: PathRequest) -> Result<BoolResponse> {
@@ -289,8 +289,11 @@ impl Call {
     }
 
     pub(crate) async fn concat(&self, request: ConcatRequest) -> Result<Empty> {
-        let sources = request.sources.iter().map(|source| place(source)).collect::<Result<Vec<_>>>()?;
-        match self.client().concat(place(&request.target)?, &sources, ContentOptions::default()).await {
+        let mut sources = Vec::with_capacity(request.sources.len());
+        for source in &request.sources {
+            sources.push(self.place(source).await?);
+        }
+        match self.client().concat(self.place(&request.target).await?, &sources, ContentOptions::default()).await {
             Err(error) if error.code() == Code::NotFound => Err(ExceptionClass::FileNotFound.with(error.brief())),
             joined => Ok(joined.map(|_| Empty {})?),
         }

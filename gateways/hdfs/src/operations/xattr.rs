@@ -4,7 +4,7 @@ use client::{Code, XattrMode};
 use futures::future::try_join_all;
 
 use super::acl::STICKY;
-use super::{Call, checksum_format, place};
+use super::{Call, checksum_format};
 use crate::protocol::exception::{Exception, ExceptionClass, Result};
 use crate::protocol::messages::{Empty, PathRequest, Xattr, XattrNamespace, XattrRequest, XattrResponse};
 
@@ -49,7 +49,7 @@ impl Call {
         if self.is_superuser {
             return Ok(());
         }
-        let found = self.client().stat(place(path)?).await?;
+        let found = self.client().stat(self.place(path).await?).await?;
         if found.is_directory() && found.mode & STICKY != 0 && found.uid != self.client().acting_user().uid {
             let message =
                 format!("Permission denied: only the owner may change the attributes of the sticky directory {path}");
@@ -66,27 +66,31 @@ impl Call {
             _ => XattrMode::Any,
         };
         let xattr = first_xattr(&request)?;
-        let set =
-            self.client().set_xattr(place(&request.path)?, xattr.full_name()?.as_bytes(), xattr.value(), mode).await;
+        let set = self
+            .client()
+            .set_xattr(self.place(&request.path).await?, xattr.full_name()?.as_bytes(), xattr.value(), mode)
+            .await;
         set.map(|()| Empty {}).map_err(xattr_error)
     }
 
     pub(crate) async fn remove_xattr(&self, request: XattrRequest) -> Result<Empty> {
         self.check_sticky(&request.path).await?;
-        let removed =
-            self.client().remove_xattr(place(&request.path)?, first_xattr(&request)?.full_name()?.as_bytes()).await;
+        let removed = self
+            .client()
+            .remove_xattr(self.place(&request.path).await?, first_xattr(&request)?.full_name()?.as_bytes())
+            .await;
         removed.map(|()| Empty {}).map_err(xattr_error)
     }
 
     pub(crate) async fn list_xattrs(&self, request: PathRequest) -> Result<XattrResponse> {
-        let names = self.client().xattr_names(place(&request.path)?).await?;
+        let names = self.client().xattr_names(self.place(&request.path).await?).await?;
         let names = names.iter().filter(|name| *name != checksum_format::ATTRIBUTE);
         Ok(XattrResponse { xattrs: names.filter_map(|name| Xattr::named(str::from_utf8(name).ok()?)).collect() })
     }
 
     /// Returns the values of the named attributes, or of all.
     pub(crate) async fn get_xattrs(&self, request: XattrRequest) -> Result<XattrResponse> {
-        let target = &place(&request.path)?;
+        let target = &self.place(&request.path).await?;
         let mut xattrs = request.xattrs;
         if xattrs.is_empty() {
             xattrs = self.list_xattrs(PathRequest { path: request.path }).await?.xattrs;

@@ -6,9 +6,9 @@
 use client::{InodeId, Path};
 use tracing::warn;
 
+use super::Call;
 use super::listing::existing;
 use super::paths::{self, HadoopPath};
-use super::{Call, place};
 use crate::protocol::exception::{ExceptionClass, Result};
 use crate::protocol::messages::{
     Empty, EncryptionZone, PathAndName, PathRequest, TextMessage, ZoneResponse, ZonesRequest, ZonesResponse,
@@ -45,7 +45,7 @@ impl Call {
         self.check_superuser()?;
         let path = &request.path;
         let key = request.name();
-        let status = self.client().status(place(path)?).await?;
+        let status = self.client().status(self.place(path).await?).await?;
         let directory = status.attributes.inode;
         let problem = if key.is_empty() {
             "Must specify a key name when creating an encryption zone".to_owned()
@@ -85,7 +85,7 @@ impl Call {
 
     /// Returns the key and the path of the zone of the nearest live directory. As in HDFS, the path need not exist.
     async fn find_zone(&self, path: &str) -> Result<Option<(String, Path)>> {
-        let mut next = self.client().may_encrypt().then(|| HadoopPath::parse(path)).transpose()?;
+        let mut next = if self.client().may_encrypt() { Some(self.locate(path).await?) } else { None };
         while let Some(path) = next {
             let found = existing(self.client().stat(&path).await)?;
             if let Some(found) = found.filter(|found| found.is_directory() && !client::is_in_snapshot(found.inode)) {
@@ -101,7 +101,7 @@ impl Call {
         if !paths::is_raw(path) || !self.client().may_encrypt() {
             return Ok(());
         }
-        refuse_raw(path, self.client().status(place(path)?).await?.encryption_key.as_deref())
+        refuse_raw(path, self.client().status(self.place(path).await?).await?.encryption_key.as_deref())
     }
 
     /// Refuses to create an encrypted file below `/.reserved/raw`, where a client sends ciphertext.
@@ -109,7 +109,7 @@ impl Call {
         if !paths::is_raw(path) || !self.client().may_encrypt() {
             return Ok(());
         }
-        refuse_raw(path, self.client().new_file_key(place(path)?).await?.as_deref())
+        refuse_raw(path, self.client().new_file_key(self.place(path).await?).await?.as_deref())
     }
 
     /// Moves an entry to a trash that has another key. Clients without a KMS use the trash of their home directory for all zones.

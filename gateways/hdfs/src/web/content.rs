@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::query::WebHdfsQuery;
 use super::{Body, PLAIN, respond, respond_with_stream};
 use crate::data::read::digest;
-use crate::operations::{CREATE, Call, OVERWRITE, append_error, checksum_format, creation_error, place};
+use crate::operations::{CREATE, Call, OVERWRITE, append_error, checksum_format, creation_error};
 use crate::protocol::checksum;
 use crate::protocol::exception::{ExceptionClass, Result};
 use crate::protocol::messages::{BlockChecksumType, CreateRequest, Permission};
@@ -67,7 +67,10 @@ pub(super) async fn upload(call: &Call, query: &WebHdfsQuery, request: Request<I
         false => {
             call.check_raw_content(&query.path).await?;
             call.check_no_writer_handle(&query.path).await?;
-            call.client().append(place(&query.path)?, AppendOptions::default()).await.map_err(append_error)?
+            call.client()
+                .append(call.place(&query.path).await?, AppendOptions::default())
+                .await
+                .map_err(append_error)?
         }
     };
     let mut body = request.into_body();
@@ -83,7 +86,7 @@ pub(super) async fn upload(call: &Call, query: &WebHdfsQuery, request: Request<I
 
 /// Creates a file atomically, so that an interrupted upload leaves nothing behind.
 async fn create(call: &Call, query: &WebHdfsQuery) -> Result<FileWriter> {
-    let target = place(&query.path)?;
+    let target = call.place(&query.path).await?;
     call.check_raw_creation(&query.path).await?;
     let defaults = call.client().defaults();
     let overwrite = query.flag("overwrite")?
