@@ -15,6 +15,6 @@ mod tree;
 pub use host::keeper::Keeper;
 pub use host::read_ahead::raise as raise_read_ahead;
 pub use model::options::{
-    AccessTimes, DisabledFeature, DurabilityMode, FencingScope, FuseOptions, GroupSource, PathChecks,
+    AccessTimes, DirectoryOffsets, DisabledFeature, DurabilityMode, FencingScope, FuseOptions, GroupSource, PathChecks,
 };
 pub use session::{Mount, MountError, UNMOUNT_TIMEOUT};

@@ -130,7 +130,7 @@ impl Mount {
         let files = Arc::new(FileTable::new(client.clone(), coherence.clone(), &options, writers));
         // Before requests are served, because closing a stale descriptor clears its entry in the ledger.
         files.inherit_losses(root.inode);
-        let tree = MountedTree::new(client, files.clone(), (root, ids), users);
+        let tree = MountedTree::new(client, files.clone(), (root, ids), users, options.directory_offsets);
         let filesystem = MountedFilesystem::new(tree, files.clone());
         let intake = filesystem.intake.clone();
         let mount_point = point.to_owned();

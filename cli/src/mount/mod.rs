@@ -32,8 +32,8 @@ pub(crate) struct MountArgs {
     #[arg(long, value_name = "PATH")]
     subdir: Option<String>,
     /// Comma-separated options: durability=fsync (fast changes that are durable after fsync, as on a local disk), ro, sync, allow_other,
-    /// root_squash, path_checks=kernel, groups=cluster, lost_locks=mount, timeout=60s, attr_timeout=60s, write_memory=256MiB, threads=4, subdir=/path,
-    /// cluster=host:port, config=FILE, log_file=FILE, keeper=SOCKET
+    /// root_squash, path_checks=kernel, groups=cluster, lost_locks=mount, offsets=short, timeout=60s, attr_timeout=60s, write_memory=256MiB, threads=4,
+    /// subdir=/path, cluster=host:port, config=FILE, log_file=FILE, keeper=SOCKET
     #[arg(short = 'o', value_name = "OPTIONS", value_delimiter = ',')]
     options: Vec<MountOption>,
     /// Stay in the foreground, until Ctrl-C or an unmount

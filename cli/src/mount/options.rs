@@ -4,7 +4,9 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
-use fuse_mount::{AccessTimes, DisabledFeature, DurabilityMode, FencingScope, FuseOptions, GroupSource, PathChecks};
+use fuse_mount::{
+    AccessTimes, DirectoryOffsets, DisabledFeature, DurabilityMode, FencingScope, FuseOptions, GroupSource, PathChecks,
+};
 use rustix::mount::MountFlags;
 use types::{ByteSize, Path};
 
@@ -25,6 +27,7 @@ pub(super) enum MountOption {
     Groups(GroupSource),
     RootSquash(bool),
     LostLocks(FencingScope),
+    DirectoryOffsets(DirectoryOffsets),
     Timeout(Duration),
     AttrTimeout(Duration),
     WriteMemory(ByteSize),
@@ -58,7 +61,7 @@ const IGNORED_OPTIONS: [&str; 16] = [
     "user_id",
     "group_id",
 ];
-const KNOWN_OPTIONS: [&str; 27] = [
+const KNOWN_OPTIONS: [&str; 28] = [
     "durability",
     "dirsync",
     "remount",
@@ -77,6 +80,7 @@ const KNOWN_OPTIONS: [&str; 27] = [
     "path_checks",
     "groups",
     "lost_locks",
+    "offsets",
     "timeout",
     "attr_timeout",
     "write_memory",
@@ -122,6 +126,9 @@ impl FromStr for MountOption {
             "lost_locks" if value == "file" => Self::LostLocks(FencingScope::File),
             "lost_locks" if value == "mount" => Self::LostLocks(FencingScope::Mount),
             "lost_locks" => return Err(needs_value("mount or lost_locks=file")),
+            "offsets" if value == "stable" => Self::DirectoryOffsets(DirectoryOffsets::Stable),
+            "offsets" if value == "short" => Self::DirectoryOffsets(DirectoryOffsets::Short),
+            "offsets" => return Err(needs_value("short or offsets=stable")),
             "timeout" => match types::duration::parse(value) {
                 Ok(timeout) if !timeout.is_zero() => Self::Timeout(timeout),
                 _ => return Err(needs_value("30s")),
@@ -171,6 +178,7 @@ impl MountOption {
             Self::PathChecks(checks) => options.path_checks = Some(*checks),
             Self::Groups(source) => options.groups = Some(*source),
             Self::LostLocks(scope) => options.lost_locks = *scope,
+            Self::DirectoryOffsets(offsets) => options.directory_offsets = *offsets,
             Self::Timeout(timeout) => options.timeout = *timeout,
             Self::AttrTimeout(timeout) => options.attr_timeout = *timeout,
             Self::WriteMemory(size) => options.write_memory = *size,

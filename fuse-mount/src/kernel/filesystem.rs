@@ -238,7 +238,7 @@ impl fuser::Filesystem for MountedFilesystem {
         let tree = self.tree.clone();
         let coherence = self.coherence.clone();
         let directory = tree.ids.to_inode(inode);
-        let is_32_bit = caller::is_32_bit(request);
+        let is_32_bit = tree.has_short_offsets || caller::is_32_bit(request);
         let open = move |reply: ReplyOpen, user: client::User| {
             coherence.watch_and_ticket(directory);
             // The cached listing has the offsets for 64-bit programs.

@@ -67,6 +67,7 @@ pub struct FuseOptions {
     /// How long a request waits for the cluster before it fails. After that, requests fail at once until a namenode answers.
     pub timeout: Duration,
     pub lost_locks: FencingScope,
+    pub directory_offsets: DirectoryOffsets,
     /// The memory for dirty data, over all files.
     pub write_memory: ByteSize,
     /// The number of threads that read requests from the kernel.
@@ -82,6 +83,15 @@ pub enum FencingScope {
     File,
     /// All descriptors of files that were open, for programs that guard many files with one lock.
     Mount,
+}
+
+/// The kind of offsets that listings return.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DirectoryOffsets {
+    /// Hashes of 63 bits, which are valid on every mount. Only programs that are known to have 32 bits get short ones.
+    Stable,
+    /// Small numbers for all programs, which are valid only in their descriptor.
+    Short,
 }
 
 /// The component that checks the directories above a file.
@@ -127,6 +137,7 @@ impl Default for FuseOptions {
             attr_timeout: Duration::from_secs(60),
             timeout: Duration::from_secs(60),
             lost_locks: FencingScope::File,
+            directory_offsets: DirectoryOffsets::Stable,
             write_memory: ByteSize::mib(256),
             threads: 4,
             keeper: None,

@@ -17,6 +17,7 @@ use crate::handles::registration::{HoldAccess, Registration};
 use crate::model::attributes::KernelIds;
 use crate::model::caller::{self, CallerCache, CallingThread};
 use crate::model::errno::FuseError;
+use crate::model::options::DirectoryOffsets;
 use crate::model::users::UserMap;
 use crate::tree::cluster_groups::ClusterGroups;
 use crate::tree::last_known::LastKnown;
@@ -72,6 +73,8 @@ pub(crate) struct MountedTree {
     cluster_groups: ClusterGroups,
     pub(crate) ids: KernelIds,
     pub(crate) directories: OpenDirectories,
+    /// Whether all programs get the directory offsets of 32-bit programs.
+    pub(crate) has_short_offsets: bool,
     pub(crate) removed: RemovedDirectories,
 }
 
@@ -82,8 +85,10 @@ impl MountedTree {
         files: Arc<FileTable>,
         (root, ids): (Attributes, KernelIds),
         users: UserMap,
+        offsets: DirectoryOffsets,
     ) -> Self {
         Self {
+            has_short_offsets: offsets == DirectoryOffsets::Short,
             directories: OpenDirectories::new(files.coherence.clone(), users.clone()),
             users,
             callers: CallerCache::default(),

@@ -19,12 +19,13 @@ pub(crate) struct BindOptions {
 }
 
 /// The options of `ashlar mount` that a volume may have. They give it a mount of its own, which checks their values.
-const FUSE_OPTIONS: [&str; 12] = [
+const FUSE_OPTIONS: [&str; 13] = [
     "attr_timeout",
     "dirsync",
     "durability",
     "lost_locks",
     "noatime",
+    "offsets",
     "relatime",
     ROOT_SQUASH,
     "strictatime",

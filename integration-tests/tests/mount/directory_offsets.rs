@@ -141,3 +141,19 @@ async fn program_of_32_bits_gets_short_offsets() -> Result<()> {
     mount.finish().await?;
     cluster.finish(&[]).await
 }
+
+/// An emulator is a 64-bit program, whose 32-bit guest gets `EOVERFLOW` for a larger offset.
+#[tokio::test(flavor = "multi_thread")]
+async fn short_offsets_fit_31_bits_for_every_program() -> Result<()> {
+    if crate::skipped("short_offsets_fit_31_bits_for_every_program") {
+        return Ok(());
+    }
+    let (cluster, names) = start(PAGE + 1).await?;
+    let mount = TestMount::start(&cluster, &["--subdir", "/names", "-o", "offsets=short"])?;
+    let mut directory = rustix::fs::Dir::new(File::open(mount.path())?)?;
+    let offsets = directory.by_ref().map(|entry| Ok(entry?.offset())).collect::<Result<Vec<_>>>()?;
+    ensure!(offsets.len() == names.len() + 2 && offsets.iter().all(|offset| i32::try_from(*offset).is_ok()));
+    drop(directory);
+    mount.finish().await?;
+    cluster.finish(&[]).await
+}
