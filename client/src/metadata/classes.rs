@@ -43,7 +43,7 @@ impl ClassState {
         }
     }
 
-    pub(super) fn level(&self) -> u32 {
+    pub(crate) fn level(&self) -> u32 {
         self.level.load(Ordering::Relaxed)
     }
 

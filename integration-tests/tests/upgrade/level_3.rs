@@ -3,6 +3,7 @@
 
 pub(crate) mod mirrors;
 pub(crate) mod stripes;
+mod unfinalized;
 pub(crate) mod versions;
 
 use anyhow::{Context, Result};
