@@ -268,6 +268,7 @@ impl HeartbeatSender {
         if self.node.settings.containers && ClusterLevel::reported(reply.level) >= CONTAINERS_SINCE {
             self.node.volumes.values().for_each(|volume| volume.allow_containers());
         }
+        self.node.volumes.values().for_each(|volume| volume.set_cluster_level(ClusterLevel::reported(reply.level)));
         if ClusterLevel::reported(reply.level) >= ZEROS_AHEAD_SINCE {
             self.node.volumes.values().for_each(|volume| volume.allow_zeros_ahead());
         }

@@ -1,11 +1,15 @@
 //! `ashlar admin upgrade`: shows and raises the cluster level.
 
-use client::{Config, NodeLevel, UpgradeStatus};
+use std::io::IsTerminal as _;
+
+use client::{Admin, Config, NodeLevel, UpgradeStatus};
 use serde::Serialize;
+use types::reserve;
 
 use super::admin;
-use crate::base::exit::CliError;
-use crate::base::output::{Align, CommandOutput, Table};
+use crate::base::confirm::confirm;
+use crate::base::exit::{CliError, print_error};
+use crate::base::output::{Align, CommandOutput, Table, count};
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -38,15 +42,46 @@ pub(crate) async fn run(config: Config, args: UpgradeArgs) -> Result<(), CliErro
             if json {
                 out.json(&UpgradeStatusJson::new(&status))?;
             } else {
-                lines(&status).into_iter().try_for_each(|line| out.line(line))?;
+                lines(&status)
+                    .into_iter()
+                    .chain(reserve_warning(&admin, &status).await)
+                    .try_for_each(|line| out.line(line))?;
             }
         }
         UpgradeCommand::Finalize => {
+            if let Some(status) = admin.upgrade().await.ok().filter(UpgradeStatus::is_ready)
+                && let Some(warning) = reserve_warning(&admin, &status).await
+            {
+                // Scripts of earlier releases cannot answer a question.
+                if std::io::stdin().is_terminal() {
+                    confirm(&warning, "the upgrade was not finalized")?;
+                } else {
+                    print_error(&warning);
+                }
+            }
             let level = admin.finalize_upgrade().await?;
             out.line(format!("the cluster has level {level}"))?;
         }
     }
     out.flush()
+}
+
+/// Returns a warning if the work reserve of the next level would take all the free space of some volumes.
+async fn reserve_warning(admin: &Admin, status: &UpgradeStatus) -> Option<String> {
+    if !(status.level..=status.highest).contains(&reserve::SINCE) || status.level == reserve::SINCE {
+        return None;
+    }
+    let datanodes = admin.report().await.ok()?;
+    let volumes = datanodes.iter().flat_map(|datanode| &datanode.storages).filter(|volume| !volume.failed);
+    let closing = volumes.filter(|volume| is_closed_by_reserve(volume.used.get(), volume.free.get())).count();
+    let volumes = count(closing as u64, "volume", "volumes");
+    (closing > 0).then(|| {
+        format!("after finalize, the work reserve leaves no room for new files on {volumes}; free some space or add disks first")
+    })
+}
+
+fn is_closed_by_reserve(used: u64, free: u64) -> bool {
+    free > 0 && free <= reserve::work_reserve(used.saturating_add(free))
 }
 
 /// Returns the reminder that `admin status` prints if an upgrade is ready to be finalized. Returns `None` otherwise, or
@@ -122,5 +157,16 @@ impl UpgradeStatusJson {
             ready: status.is_ready(),
             nodes: status.nodes.iter().map(to_json).collect(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_volumes_that_lose_their_last_room_are_reported() {
+        let is_closed = |free_mib: u64| is_closed_by_reserve(100 << 30, free_mib << 20);
+        assert_eq!([0, 1, 1024, 1025].map(is_closed), [false, true, true, false]);
     }
 }

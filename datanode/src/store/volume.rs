@@ -12,7 +12,7 @@ use nonpoison::Mutex;
 use rustix::fs::StatVfsMountFlags;
 use tokio::sync::Notify;
 use tracing::{error, warn};
-use types::{BlockId, ByteSize, ClusterId, GenStamp, NodeId, StorageId};
+use types::{BlockId, ByteSize, ClusterId, ClusterLevel, GenStamp, NodeId, StorageId, reserve};
 
 use super::StoreError;
 use super::containers::Containers;
@@ -53,6 +53,8 @@ pub(crate) struct Volume {
     pub(super) write_check: WriteCheck,
     /// Whether the cluster level allows zeros ahead of replicas.
     pub(super) zeros_allowed: AtomicBool,
+    /// It is set until the cluster level is known.
+    keeps_work_reserve: AtomicBool,
     /// Whether the settings and the file system allow direct writes.
     pub(super) direct_allowed: AtomicBool,
     /// An id that is equal for volumes on the same file system, or 0 if it is unknown.
@@ -137,6 +139,7 @@ impl Volume {
             writers: AtomicU32::new(0),
             write_check: WriteCheck::new(),
             zeros_allowed: AtomicBool::new(false),
+            keeps_work_reserve: AtomicBool::new(true),
             direct_allowed: AtomicBool::new(false),
             disk_id: disk_id(root).unwrap_or(0),
         })
@@ -196,7 +199,13 @@ impl Volume {
 
     /// Returns the size of the work reserve, given the free space of the file system.
     fn work_reserve(&self, free: u64) -> u64 {
-        work_reserve(free.saturating_sub(self.reserve.get()).saturating_add(self.usage().bytes))
+        let total = free.saturating_sub(self.reserve.get()).saturating_add(self.usage().bytes);
+        if self.keeps_work_reserve.load(Ordering::Relaxed) { reserve::work_reserve(total) } else { 0 }
+    }
+
+    /// Applies the work reserve only from its level on, so that a full cluster accepts the same writes throughout its upgrade.
+    pub(crate) fn set_cluster_level(&self, level: ClusterLevel) {
+        self.keeps_work_reserve.store(level >= reserve::SINCE, Ordering::Relaxed);
     }
 
     /// Returns the current report. Fails the volume if it has vanished or become read-only.
@@ -334,12 +343,6 @@ impl Volume {
 const QUEUE_CAPACITY: usize = 256;
 /// The number of free inodes required for a new replica, which needs a file and possibly directories.
 const MIN_INODES: u64 = 8;
-
-/// Returns the space that is kept for compaction and for the retirement of stripes, which must write before they can free anything. `total`
-/// is the space that replicas take or could take.
-fn work_reserve(total: u64) -> u64 {
-    (total / 6).min(ByteSize::gib(1).get()).max(total / 1000)
-}
 
 /// Identifies a file system uniquely across all machines.
 fn disk_id(root: &Path) -> io::Result<u64> {

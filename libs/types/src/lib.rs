@@ -28,6 +28,8 @@ mod number;
 pub mod object_key;
 mod path;
 mod printable;
+#[doc(hidden)]
+pub mod reserve;
 mod shell;
 pub mod storage_class;
 pub mod tags;
