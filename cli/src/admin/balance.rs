@@ -122,7 +122,7 @@ async fn print_plan(plan: &BalanceOutline, admin: &Admin, out: &mut CommandOutpu
     let mut table = Table::new(&[Right, Left, Right, Right, Right, Left]);
     table.row(["NODE", "VOLUME", "CAPACITY", "NOW", "THEN", ""]);
     let mut volumes: Vec<_> = plan.volumes.iter().collect();
-    let is_abridged = volumes.len() > MAX_LISTED;
+    let is_abridged = out.is_terminal() && volumes.len() > MAX_LISTED;
     if is_abridged {
         volumes.sort_by_cached_key(|volume| {
             u128::from(volume.used.get()) * 1_000_000 / u128::from(volume.capacity.get().max(1))

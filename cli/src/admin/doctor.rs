@@ -42,8 +42,10 @@ pub(crate) async fn run(config: Config, args: DoctorArgs) -> Result<(), CliError
     let mut out = CommandOutput::stdout();
     if args.json {
         out.json(&findings)?;
-    } else {
+    } else if out.is_terminal() {
         print_findings(&HealthFinding::abridge(&findings), &mut out)?;
+    } else {
+        print_findings(&findings, &mut out)?;
     }
     out.flush()?;
     if findings.is_empty() { Ok(()) } else { Err(CliError::Unhealthy) }

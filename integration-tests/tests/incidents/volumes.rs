@@ -88,3 +88,33 @@ async fn disk_of_dead_host_can_be_moved() -> Result<()> {
     ensure!(is_readable(&cluster));
     cluster.finish(&[]).await
 }
+
+/// Version 0.3.0 printed one line for each finding and each volume, on which scripts rely.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn piped_doctor_and_balance_list_everything() -> Result<()> {
+    const VOLUMES: usize = 50;
+    const DRAINED: usize = 8;
+    let options = ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }.fast_repair();
+    let mut cluster = TestCluster::start(options.with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
+    let added: Vec<_> = (0..VOLUMES).map(|number| cluster.root().join(format!("added-{number}"))).collect();
+    for volume in &added {
+        cluster.ashlar(&["datanode", "-c", path_str(&cluster.config("dn1"))?, "format", path_str(volume)?])?;
+    }
+    let first = cluster.root().join("dn1");
+    cluster.set_volumes("dn1", &added.iter().chain([&first]).map(AsRef::as_ref).collect::<Vec<_>>()).await?;
+    let count = |arguments: &[&str], text: &str| {
+        String::from_utf8_lossy(&cluster.ashlar_raw(arguments).stdout)
+            .lines()
+            .filter(|line| line.contains(text))
+            .count()
+    };
+    until("the plan has every volume", async || Ok(count(&["admin", "balance", "--dry-run"], "/added-") == VOLUMES))
+        .await?;
+
+    for volume in &added[..DRAINED] {
+        cluster.ashlar(&["admin", "decommission", "dn1", "--volume", path_str(volume)?, "--no-wait"])?;
+    }
+    until("doctor lists every drain", async || Ok(count(&["admin", "doctor"], ". drained volume: ") == DRAINED))
+        .await?;
+    cluster.finish(&[]).await
+}
