@@ -55,6 +55,9 @@ pub(crate) struct MirrorArgs {
     /// Give files and directories the storage classes of their originals
     #[arg(long)]
     classes: bool,
+    /// Leave the quotas of the target as they are set there, instead of copying those of the source
+    #[arg(long)]
+    keep_quotas: bool,
     /// Read at most this much content in a second
     #[arg(long, value_name = "SIZE", value_parser = bandwidth)]
     bandwidth: Option<ByteSize>,
@@ -157,6 +160,7 @@ pub(crate) async fn run(args: MirrorArgs) -> Result<(), CliError> {
     options.every = args.every;
     options.force = args.force;
     options.classes = args.classes;
+    options.keep_quotas = args.keep_quotas;
     options.bandwidth = args.bandwidth;
     let mut conflicts = accounts::ConflictWarning::default();
     loop {

@@ -44,6 +44,7 @@ const MAX_TRANSFERS: usize = 3;
 /// The options of a [`Mirror`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub struct MirrorOptions {
     /// The interval at which the caller runs rounds. The target cluster reports a mirror that falls behind it.
     /// `None` keeps the interval of the previous round.
@@ -56,6 +57,8 @@ pub struct MirrorOptions {
     pub bandwidth: Option<ByteSize>,
     /// Whether encrypted files are copied like plaintext if the target lacks their key. Otherwise the round fails.
     pub allow_plaintext: bool,
+    /// Whether the target keeps the quotas that were set there. Otherwise they follow the source.
+    pub keep_quotas: bool,
 }
 
 /// The result of one round of a [`Mirror`].
@@ -321,8 +324,13 @@ impl Mirror {
         let last_copy = pair.map(|(_, copy)| copy);
         let pending_prefix = format!("{PENDING_PREFIX}{}-", last_copy.map_or(0, |copy| copy.id.get()));
         let is_interrupted = target.snapshots.iter().any(|snapshot| snapshot.name.starts_with(&pending_prefix));
-        let changed_path =
-            self.first_change(last_copy, TransferPurpose::Mirror { has_classes: false }.settings(has_standbys)).await?;
+        let changed_path = self
+            .first_change(
+                last_copy,
+                TransferPurpose::Mirror { has_classes: false, keeps_quotas: options.keep_quotas }
+                    .settings(has_standbys),
+            )
+            .await?;
         if let Some(changed_path) = changed_path.as_ref().filter(|_| !is_interrupted && !options.force) {
             let problem = match last_copy {
                 Some(last_copy) => format!("{changed_path:?} has changed there since the snapshot {}", last_copy.name),
@@ -350,7 +358,7 @@ impl Mirror {
         original: &'a Snapshot,
         base: &'a Snapshot,
     ) -> Result<TransferPlan<'a>, Error> {
-        let purpose = TransferPurpose::Mirror { has_classes: options.classes };
+        let purpose = TransferPurpose::Mirror { has_classes: options.classes, keeps_quotas: options.keep_quotas };
         let from = start.pair.map(|(original, _)| original);
         let mut plan =
             Box::pin(TransferPlan::new(copier, purpose, (from, original), (base, &self.target_path))).await?;
@@ -408,7 +416,7 @@ impl Mirror {
             Some((current_snapshot, (_, last_copy))) => Some(
                 restore::checked_plan(
                     copier,
-                    TransferPurpose::Rollback { is_interrupted },
+                    TransferPurpose::Rollback { is_interrupted, keeps_quotas: options.keep_quotas },
                     (current_snapshot, last_copy),
                     &self.target_path,
                 )

@@ -32,9 +32,11 @@ pub(super) enum TransferPurpose {
     /// Returns the target of a mirror to its recovery point. Only an interrupted round loses the versions that it has added.
     Rollback {
         is_interrupted: bool,
+        keeps_quotas: bool,
     },
     Mirror {
         has_classes: bool,
+        keeps_quotas: bool,
     },
 }
 
@@ -169,10 +171,10 @@ impl<'a> TransferPlan<'a> {
     pub(super) async fn top_settings(&self) -> Result<MirrorSettings, Error> {
         let mut settings =
             MirrorSettings { implicit: false, quota: false, ttl: false, class: false, ..self.settings() };
-        if let TransferPurpose::Mirror { has_classes } = self.purpose {
+        if let TransferPurpose::Mirror { has_classes, .. } = self.purpose {
             for snapshot in self.from.into_iter().chain([self.to]) {
                 let top = self.copier.source.link_status(snapshot.root).await?;
-                settings.quota |= self.has_standbys && top.limits.quota.is_some();
+                settings.quota |= self.settings().quota && top.limits.quota.is_some();
                 settings.ttl |= self.has_standbys && top.limits.ttl.is_some();
                 settings.class |= has_classes && top.storage_class.is_some();
             }
@@ -249,12 +251,20 @@ impl TransferPurpose {
     /// Returns the settings that an existing inode gets. Without standbys, a copied time to live would remove files at once.
     pub(super) const fn settings(self, has_standbys: bool) -> MirrorSettings {
         let follows_source = has_standbys && !matches!(self, Self::Restore);
-        let class = matches!(self, Self::Mirror { has_classes: true });
-        MirrorSettings { implicit: has_standbys, quota: follows_source, ttl: follows_source, class, policy: false }
+        let class = matches!(self, Self::Mirror { has_classes: true, .. });
+        let keeps_quotas =
+            matches!(self, Self::Mirror { keeps_quotas: true, .. } | Self::Rollback { keeps_quotas: true, .. });
+        MirrorSettings {
+            implicit: has_standbys,
+            quota: follows_source && !keeps_quotas,
+            ttl: follows_source,
+            class,
+            policy: false,
+        }
     }
 
     /// Returns whether the target loses the versions that the later snapshot lacks.
     pub(super) const fn purges(self) -> bool {
-        matches!(self, Self::Mirror { .. } | Self::Rollback { is_interrupted: true })
+        matches!(self, Self::Mirror { .. } | Self::Rollback { is_interrupted: true, .. })
     }
 }

@@ -207,6 +207,25 @@ async fn scattered_pages_share_blocks_and_commits() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn target_keeps_its_own_quotas_on_request() -> Result<()> {
+    let sites = Sites::start().await?;
+    let round = format!("{ROUND} --keep-quotas");
+    put(&sites.primary, "/data/sub/file", 1, 300_000)?;
+    sites.primary.shell("ashlar fs quota --space 400KiB /data/sub")?;
+    sites.run(&round)?;
+    let client = sites.standby.client().await?;
+    let quota = async || anyhow::Ok(client.stat(&client::Path::parse(b"/data/sub")?).await?.quota);
+    ensure!(quota().await?.is_none());
+
+    sites.standby.shell("ashlar fs quota --space 9MiB /data/sub")?;
+    let own_quota = quota().await?;
+    sites.primary.shell("ashlar fs quota --space 500KiB /data/sub")?;
+    sites.run(&round)?;
+    ensure!(own_quota.is_some() && quota().await? == own_quota);
+    sites.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn settings_are_copied_and_classes_only_on_request() -> Result<()> {
     let sites = Sites::start().await?;
     put(&sites.primary, "/data/sub/file", 1, 300_000)?;
