@@ -11,9 +11,11 @@ import tomllib
 
 import pytest
 import yaml
+from harness.cluster import Cluster
 from harness.commands import CHECKOUT, blocks, run, run_as
 from harness.csi_client import CsiClient
-from harness.releases import LAST_RELEASE, RELEASE_0_3, RELEASED
+from harness.ports import reserve_ports
+from harness.releases import LAST_RELEASE, RELEASE_0_3, RELEASED, released_program
 from harness.wait import wait_until
 from kubernetes import NAMESPACE, Pod, create, get, kubectl, start_api_server
 from sandbox import Sandbox
@@ -143,6 +145,38 @@ def test_encryption_values_of_the_manual_reach_only_the_namenodes(tmp_path):
     shown = run("helm", "template", "ashlar", CHART, "--set=image.repository=ashlar", f"--values={file}", "--show-only=templates/sign-on.yaml")
     assert tomllib.loads(yaml.safe_load(shown)["data"]["namenode.toml"]) == {"namenode": {"encryption": values["settings"]}}
     assert [name for name, pod in render(f"--values={file}").items() if values["secret"] in json.dumps(pod)] == ["ashlar-namenode"]
+
+
+def test_mount_pod_runs_with_the_program_of_0_3(tmp_path):
+    """The commands that would change this machine are replaced, and the old program only checks its arguments."""
+    container = render("--set=csi.mountOptions={noatime}")["ashlar-csi-mount"]["spec"]["containers"][0]
+    program = f'[ "$1" != mount ] || {{ echo "$*"; set -- "$@" --fake; }}\nexec {released_program(RELEASE_0_3)} "${{@/\\/keys/{tmp_path}}}"'
+    for name, script in {"ashlar": program, "mount": "", "umount": "", "mkdir": ""}.items():
+        (tmp_path / name).write_text(f"#!/bin/bash\n{script}\n")
+        (tmp_path / name).chmod(0o755)
+    (tmp_path / "client.toml").write_text('namenodes = ["127.0.0.1:1"]\n')
+    printed = run("env", f"PATH={tmp_path}:{os.environ['PATH']}", *container["command"], *container["args"])
+    assert re.fullmatch(r"mount /plugin/volumes --foreground --subdir=/\S+/volumes -o allow_other --config=/keys/client.toml -o=noatime\s*", printed)
+
+
+def test_datanode_volume_is_prepared_with_the_program_of_0_3(tmp_path):
+    (tmp_path / "ashlar").symlink_to(program := released_program(RELEASE_0_3))
+    script = (CHART / "scripts/prepare-datanode.sh").read_text().replace(" /scripts/", f" {CHART}/scripts/")
+    script = script.replace("cd /data", f"cd {tmp_path}").replace("/run/ashlar/rack", "rack")
+    with Cluster(str(program), tmp_path / "cluster", 1, keys=True) as cluster:
+        cluster.start()
+        seed = tomllib.loads(cluster.client_config.read_text())["namenodes"][0]
+        pod = [f"PATH={tmp_path}:{os.environ['PATH']}", f"ASHLAR_CONFIG={cluster.client_config}", "POD_NAME=pod-1", f"SEED={seed}"]
+        prepare = ["env", *pod, f"ADDRESS=127.0.0.1:{reserve_ports(1)}", "bash", "-c", script]
+        key = tmp_path / "node/pod-1.key"
+        run(*prepare)
+        first_key = key.read_text()
+        run(*prepare)
+        assert key.read_text() == first_key, "a restart keeps the identity"
+        shutil.rmtree(tmp_path / "node")
+        run(*prepare)
+        assert key.read_text() != first_key, "a new volume replaces it"
+        run(program, "admin", "check-config", tmp_path / "node/node-pod-1.toml")
 
 
 def test_all_pods_and_containers_take_the_usual_values():

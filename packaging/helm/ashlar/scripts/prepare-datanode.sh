@@ -8,9 +8,22 @@ trap 'exit 1' TERM
 
 prepare() { ashlar prepare datanode "$PWD" --name "${POD_NAME:?}" --listen "${ADDRESS:?}" --join "${SEED:?}"; }
 
-if [ -e node ] && ! ashlar prepare --help >/dev/null 2>&1; then
-    # An image of version 0.3.0 lacks the command. fsGroup may have made the key writable for the group, which is refused.
+# For an image of version 0.3.0, which lacks `ashlar prepare`. It replaces the key of a lost volume without asking.
+prepare_for_0_3() {
+    if [ ! -e node ]; then
+        rm -rf new
+        # An earlier attempt may have registered the name.
+        invitation=$(ashlar admin invite "${POD_NAME:?}" || ashlar admin invite --replace "$POD_NAME")
+        ashlar init new --join "${SEED:?}" --datanode "$POD_NAME" --listen "${ADDRESS:?}" --invitation - <<<"$invitation"
+        sync -f new
+        mv new node
+    fi
+    # fsGroup may have made the key writable for the group, which is refused.
     chmod 0600 node/*.key
+}
+
+if ! ashlar prepare --help >/dev/null 2>&1; then
+    prepare_for_0_3
 elif prepare; then
     :
 elif [ $? = 3 ]; then

@@ -38,7 +38,16 @@ spec:
         - name: mount
           {{- include "ashlar.container" $role | nindent 10 }}
           # The watchdogs of the mounts need the control file system of FUSE.
-          command: [bash, -c, 'mount -t fusectl fusectl /sys/fs/fuse/connections 2>/dev/null; exec ashlar csi-mounts "$@"', mounts]
+          # An image of version 0.3.0 lacks `csi-mounts`, and runs one mount with the arguments after `--`.
+          command:
+            - bash
+            - -c
+            - |
+              mount -t fusectl fusectl /sys/fs/fuse/connections 2>/dev/null
+              ! ashlar csi-mounts --help >/dev/null 2>&1 || exec ashlar csi-mounts "$@"
+              umount --lazy /plugin/volumes 2>/dev/null
+              mkdir -p /plugin/volumes && exec ashlar mount /plugin/volumes --foreground "--subdir=${2#--root=}/volumes" -o allow_other "${@:5}"
+            - mounts
           args:
             - --endpoint=/plugin/csi.sock
             - --root={{ $csi.root }}
