@@ -9,6 +9,7 @@ use futures::FutureExt as _;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
+use crate::redaction::health_without_paths;
 use crate::verdict::{HealthProbe, HealthVerdict};
 
 /// The time for which an assessment is reused.
@@ -50,7 +51,7 @@ impl ClusterMonitor {
             async move {
                 match cluster.assess().await {
                     Some(assessment) => {
-                        let (health, reasons) = assessment.health();
+                        let (health, reasons) = health_without_paths(&assessment);
                         HealthVerdict { health, reasons }
                     }
                     None => HealthVerdict::of(false, vec!["this process is stopping".to_owned()]),

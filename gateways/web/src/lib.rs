@@ -16,6 +16,7 @@
 mod cluster;
 mod origin;
 mod probes;
+mod redaction;
 mod server;
 mod settings;
 mod site;
