@@ -187,6 +187,7 @@ pub(crate) fn open(
             certificates: ServerReports::default(),
             gateways: ServerReports::default(),
             kept_writes: ServerReports::default(),
+            lost_writes: tokio::sync::Mutex::default(),
             next_stream: AtomicU64::new(1),
         },
         sign_on,

@@ -17,6 +17,7 @@ use super::ServiceContext;
 use super::access::Requester;
 use super::status::{space, status};
 use crate::audit::{AuditRecord, AuditSource};
+use crate::clients::server_reports::Reporter;
 use crate::rpc::peer::RpcPeer;
 use crate::wire;
 
@@ -85,7 +86,8 @@ impl v1::admin_server::Admin for AdminService {
         &self,
         request: Request<v1::ReportLostWritesRequest>,
     ) -> Result<Response<v1::ReportLostWritesReply>, Status> {
-        super::incidents::report_lost_writes(&self.0, request.into_inner()).await?;
+        let reporter = Requester::from_request(&request).reporter();
+        super::incidents::report_lost_writes(&self.0, reporter, request.into_inner()).await?;
         Ok(Response::new(v1::ReportLostWritesReply {}))
     }
 
@@ -309,7 +311,7 @@ impl v1::admin_server::Admin for AdminService {
         &self,
         request: Request<v1::ServerReport>,
     ) -> Result<Response<v1::ReportCertificateReply>, Status> {
-        self.0.clients.certificates.record(request.get_ref(), Instant::now());
+        self.0.clients.certificates.record(Reporter::Trusted, request.get_ref(), Instant::now());
         Ok(Response::new(v1::ReportCertificateReply {}))
     }
 
@@ -317,7 +319,7 @@ impl v1::admin_server::Admin for AdminService {
         &self,
         request: Request<v1::ServerReport>,
     ) -> Result<Response<v1::ReportGatewayReply>, Status> {
-        self.0.clients.gateways.record(request.get_ref(), Instant::now());
+        self.0.clients.gateways.record(Reporter::Trusted, request.get_ref(), Instant::now());
         Ok(Response::new(v1::ReportGatewayReply {}))
     }
 
@@ -325,7 +327,11 @@ impl v1::admin_server::Admin for AdminService {
         &self,
         request: Request<v1::ServerReport>,
     ) -> Result<Response<v1::ReportKeptWritesReply>, Status> {
-        self.0.clients.kept_writes.record(request.get_ref(), Instant::now());
+        self.0.clients.kept_writes.record(
+            Requester::from_request(&request).reporter(),
+            request.get_ref(),
+            Instant::now(),
+        );
         Ok(Response::new(v1::ReportKeptWritesReply {}))
     }
 

@@ -76,6 +76,8 @@ pub(crate) struct ConnectedClients {
     pub(crate) certificates: ServerReports,
     pub(crate) gateways: ServerReports,
     pub(crate) kept_writes: ServerReports,
+    /// Held while a report of lost writes is recorded.
+    pub(crate) lost_writes: tokio::sync::Mutex<()>,
     /// The id of the next stream.
     pub(crate) next_stream: AtomicU64,
 }

@@ -9,6 +9,7 @@ use types::{Code, NodeId};
 
 use super::methods::Permission;
 use super::users::AuthenticatedUser;
+use crate::clients::server_reports::Reporter;
 use crate::rpc::access::users::UserKey;
 use crate::wire::RequestRefusal;
 
@@ -82,6 +83,12 @@ impl Requester {
     /// Returns the principal of a requester that is one user.
     pub(in crate::rpc) fn principal(&self) -> Option<&Principal> {
         if let Self::User(user) = self { Some(&user.principal) } else { None }
+    }
+
+    pub(in crate::rpc) fn reporter(&self) -> Reporter {
+        self.principal()
+            .filter(|principal| principal.uid != 0)
+            .map_or(Reporter::Trusted, |user| Reporter::User(user.uid))
     }
 
     /// Returns whether the requester may act for other users, as gateways do.
