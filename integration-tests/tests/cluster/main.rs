@@ -82,6 +82,7 @@ mod setrep;
 mod slow_datanodes;
 mod snapshot_faults;
 mod snapshots;
+mod sticky_attributes;
 mod stop_check;
 mod storage_classes;
 mod storage_classes_hdfs;

@@ -19,7 +19,7 @@ use crate::rules::acl;
 
 pub(crate) const SETUID: u32 = 0o4000;
 pub(crate) const SETGID: u32 = 0o2000;
-const STICKY: u32 = 0o1000;
+pub(crate) const STICKY: u32 = 0o1000;
 /// The execute bits of owner, group and others.
 const EXECUTE: u32 = 0o111;
 const GROUP_EXECUTE: u32 = 0o010;

@@ -12,7 +12,7 @@ use crate::model::{
     DirectoryRow, EncryptionError, Error, InodeBody, InodeRow, Outcome, Right, Rows, StoredValue, StreamPosition, View,
     ViewError, Xattr, XattrMode, XattrRow, codec, key, path,
 };
-use crate::rules::access::AccessContext;
+use crate::rules::access::{AccessContext, STICKY};
 use crate::rules::acl_xattr::{self, AclKind};
 use crate::rules::home::InodeLocation;
 use crate::rules::key_access::{self, Decryptor};
@@ -23,6 +23,8 @@ const CAPABILITY: &[u8] = b"security.capability";
 const SIZE_LIMIT_LEVEL: ClusterLevel = ClusterLevel::new(4);
 /// The level from which the owner and the writers of a file may remove its capabilities.
 const CAPABILITY_REMOVAL_LEVEL: ClusterLevel = ClusterLevel::new(4);
+/// The level from which only the owner changes the `user.` attributes of a sticky directory.
+const STICKY_LEVEL: ClusterLevel = ClusterLevel::new(5);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum XattrNamespace {
@@ -57,7 +59,7 @@ pub(crate) fn set(
         acl_xattr::check_presence(row, kind, mode, &place)?;
         return Ok(acl_xattr::set(txn.caller, row, kind, value, &place)?);
     }
-    check_change(txn.caller, row, name, &place)?;
+    check_change(txn, row, name, &place)?;
     if value.len() > MAX_XATTR_VALUE {
         return Err(Error::XattrTooLarge {
             place: place(),
@@ -164,7 +166,7 @@ pub(crate) fn remove(
         && txn.level() >= CAPABILITY_REMOVAL_LEVEL
         && (txn.caller.owns(row) || txn.caller.check(row, Right::Write, String::new).is_ok());
     if !may_drop_capabilities {
-        check_change(txn.caller, row, name, &place)?;
+        check_change(txn, row, name, &place)?;
     }
     check_not_mark(txn, name, &place)?;
     if take(txn, row, name) {
@@ -260,16 +262,15 @@ pub(crate) fn stored(view: &dyn View, row: &InodeRow, name: &[u8]) -> Result<Opt
     Ok(stored_value(view, row, name)?.map(|value| value.bytes))
 }
 
-fn check_change(
-    caller: AccessContext<'_>,
-    row: &InodeRow,
-    name: &[u8],
-    place: &impl Fn() -> String,
-) -> Result<(), Error> {
+fn check_change(txn: &Transaction<'_>, row: &InodeRow, name: &[u8], place: &impl Fn() -> String) -> Result<(), Error> {
+    let caller = txn.caller;
+    let is_sticky = row.body == InodeBody::Directory && row.mode & STICKY != 0 && txn.level() >= STICKY_LEVEL;
     match namespace_of(name)? {
         XattrNamespace::User if !matches!(row.body, InodeBody::File(_) | InodeBody::Directory) => {
             Err(Error::UserXattr { place: place() })
         }
+        // As in Linux: those who may add to a shared directory may not relabel it.
+        XattrNamespace::User if is_sticky && !caller.owns(row) => caller.check_owner(row, place),
         XattrNamespace::User => caller.check(row, Right::Write, place),
         XattrNamespace::Trusted | XattrNamespace::Security => caller.check_superuser(place),
     }
