@@ -36,6 +36,7 @@ async fn paused_repair_survives_leader_restart() -> Result<()> {
     cluster.spawn("nn1")?;
     until("the namenode is leader again", async || Ok(repair_task(&cluster).is_ok())).await?;
     check_no_copy_ordered(&cluster).await?;
+    until("the block counts as left", async || Ok(repair_task(&cluster)?["left"] == 1)).await?;
     let task = repair_task(&cluster)?;
     ensure!(task["pause"]["by"] == "root" && task["done"] == 0, "{task}");
 

@@ -292,6 +292,10 @@ impl RedundancyStatus {
         self.0.lock().audit.as_ref().is_some_and(|(counts, _)| counts.has_sparse_blocks)
     }
 
+    pub(super) fn under_replicated(&self) -> usize {
+        self.0.lock().counts().map_or(0, |(counts, _)| usize::try_from(counts.under_replicated).unwrap_or(usize::MAX))
+    }
+
     pub(crate) fn to_wire(&self) -> Option<v1::Redundancy> {
         let results = self.0.lock();
         let (counts, at) = results.counts()?;
