@@ -97,6 +97,7 @@ pub(crate) struct Examination {
     pub(crate) incidents: Vec<Incident>,
     pub(crate) stuck_locks: Vec<v1::StuckLocks>,
     pub(crate) open_files: Vec<v1::DegradedOpenFile>,
+    pub(crate) expiring_trash: Vec<Vec<u8>>,
     pub(crate) subscriptions: Vec<SubscriptionStatus>,
     /// The reason why each host was refused, keyed by IP address.
     pub(crate) refused_hosts: BTreeMap<String, String>,
@@ -158,6 +159,7 @@ impl Admin {
                 incidents: incidents::from_wire(std::mem::take(&mut reply.incidents)),
                 stuck_locks: std::mem::take(&mut reply.stuck_locks),
                 open_files: std::mem::take(&mut reply.open_files),
+                expiring_trash: std::mem::take(&mut reply.expiring_trash),
                 subscriptions: reply.subscriptions.drain(..).map(SubscriptionStatus::from_wire).collect(),
                 refused_hosts: reply.refused.drain(..).map(|refused| (refused.host, refused.reason)).collect(),
                 examined: decode_diagnostics(reply, before, after),

@@ -106,6 +106,8 @@ pub struct Assessment {
     pub(super) incidents: Vec<Incident>,
     pub(super) stuck_locks: Vec<v1::StuckLocks>,
     pub(super) open_files: Vec<v1::DegradedOpenFile>,
+    /// The directories of Hadoop's trash that have a time to live.
+    pub(super) expiring_trash: Vec<Vec<u8>>,
     /// The reason why each host was refused, keyed by IP address.
     pub(super) refused_hosts: BTreeMap<String, String>,
     /// The errors of [`Self::probe`].
@@ -142,6 +144,7 @@ impl From<Facts> for Assessment {
             incidents: Vec::new(),
             stuck_locks: Vec::new(),
             open_files: Vec::new(),
+            expiring_trash: Vec::new(),
             refused_hosts: BTreeMap::new(),
             failed_writes: BTreeMap::new(),
         }
@@ -176,6 +179,7 @@ impl Assessment {
                 cluster.incidents = examination.incidents;
                 cluster.stuck_locks = examination.stuck_locks;
                 cluster.open_files = examination.open_files;
+                cluster.expiring_trash = examination.expiring_trash;
                 cluster.subscriptions.insert(examination.subscriptions).sort_by_key(|status| Reverse(status.lag_ms));
                 cluster.refused_hosts = examination.refused_hosts;
             }

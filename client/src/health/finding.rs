@@ -147,6 +147,8 @@ pub enum Cause {
     TimeAhead,
     /// A node keeps refusing requests, because one of its budgets is spent.
     Overload,
+    /// The trash of Hadoop's clients has a time to live, which deletes old files as soon as they are moved there.
+    ExpiringTrash,
 }
 
 impl Cause {
@@ -219,6 +221,7 @@ impl Cause {
             Self::RolledBack => "rolled back",
             Self::TimeAhead => "time ahead",
             Self::Overload => "overload",
+            Self::ExpiringTrash => "expiring trash",
         }
     }
 }

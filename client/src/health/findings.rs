@@ -98,6 +98,7 @@ impl Assessment {
         self.check_files(&mut findings);
         self.check_locks(&mut findings);
         self.check_kept_writes(&mut findings);
+        self.check_trash(&mut findings);
         self.check_snapshots(&mut findings);
         self.check_lifecycle(&mut findings);
         self.check_notifications(&mut findings);

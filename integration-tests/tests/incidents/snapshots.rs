@@ -67,3 +67,16 @@ async fn stuck_lifecycle() -> Result<()> {
     ensure!(cluster.ashlar(&["object", "ls", "-r", "logs"])?.is_empty());
     cluster.finish(&[]).await
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn expiring_trash() -> Result<()> {
+    const TRASH: &str = "/user/ann/.Trash";
+    let options = ClusterOptions { namenodes: 1, datanodes: 1, superuser: true, ..ClusterOptions::default() };
+    let cluster = TestCluster::start(options.with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
+    cluster
+        .shell(&format!("for dir in /logs {TRASH}; do ashlar fs mkdir -p $dir && ashlar fs ttl set 1d $dir; done"))?;
+    let finding = until_finding(&cluster, "expiring-trash").await?;
+    cluster.shell(&finding.runbook_commands("Expiring trash", &[("DIR", TRASH)])?[0])?;
+    until_no_findings(&cluster).await?;
+    cluster.finish(&[]).await
+}

@@ -21,6 +21,8 @@ const IDLE_DIVISOR: u32 = 2;
 /// The limits on the sessions examined and on the files reported.
 const MAX_SESSIONS: usize = 100_000;
 const MAX_FILES: usize = 100;
+/// The limit on the directories with a time to live whose paths are read. Every check of the health reads them.
+const MAX_TTL_DIRECTORIES: usize = 1000;
 
 pub(super) async fn run(service: &Arc<ServiceContext>) -> Result<v1::ExamineReply, Status> {
     let diagnostics = service.datanodes.diagnostics.read(Instant::now());
@@ -46,6 +48,7 @@ pub(super) async fn run(service: &Arc<ServiceContext>) -> Result<v1::ExamineRepl
     let stuck_locks = if is_leader { service.read(find_stuck_locks).await? } else { Vec::new() };
     let open_files = if is_leader { service.read(super::open_files::overdue).await? } else { Vec::new() };
     let subscriptions = if is_leader { service.read(list_subscriptions).await? } else { Vec::new() };
+    let expiring_trash = if is_leader { service.read(find_expiring_trash).await? } else { Vec::new() };
     let incidents = service.read(super::incidents::list).await?;
     Ok(v1::ExamineReply {
         clock: system_time().nanos(),
@@ -57,6 +60,7 @@ pub(super) async fn run(service: &Arc<ServiceContext>) -> Result<v1::ExamineRepl
         broken_links,
         incidents,
         subscriptions,
+        expiring_trash,
         refused: service.clients.access.refused.repeated(Instant::now()),
     })
 }
@@ -90,6 +94,19 @@ pub(super) async fn network(service: &ServiceContext, passive: bool) -> v1::Exam
         old_cluster_key: config.old_key.as_ref().map(|key_pair| key_pair.public().to_string()).unwrap_or_default(),
         old_key_peers: service.clients.access.old_key_peers(),
     }
+}
+
+/// Returns the paths of directories with a time to live in the trash of Hadoop, as the manual of 0.3.0 advised.
+fn find_expiring_trash(service: &ServiceContext) -> Result<Vec<Vec<u8>>, ViewError> {
+    let guard = service.state.store.state();
+    let state = guard.snapshot();
+    let mut paths = Vec::new();
+    for directory in namespace::ttl::directories(&state, MAX_TTL_DIRECTORIES)? {
+        let is_trash = |path: &Vec<u8>| path.split(|byte| *byte == b'/').any(|name| name == b".Trash");
+        paths.extend(query::path(&state, directory)?.filter(is_trash));
+    }
+    paths.truncate(MAX_FILES);
+    Ok(paths)
 }
 
 fn list_subscriptions(service: &ServiceContext) -> Result<Vec<v1::Subscription>, ViewError> {

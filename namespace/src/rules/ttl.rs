@@ -32,6 +32,11 @@ pub struct TtlScanStep {
     pub is_done: bool,
 }
 
+/// Returns the directories that have a TTL, oldest first.
+pub fn directories(view: &dyn View, limit: usize) -> Result<Vec<InodeId>, ViewError> {
+    view.page(&key::ttl_directories(), limit)?.iter().map(|(key, _)| Ok(InodeId::new(key::number_of(key)?))).collect()
+}
+
 impl TtlWalk {
     /// Scans about `budget` more entries. A file that is missed because of concurrent changes is found by the next
     /// walk.

@@ -22,6 +22,16 @@ impl Assessment {
         }
     }
 
+    pub(super) fn check_trash(&self, findings: &mut Vec<HealthFinding>) {
+        for path in self.expiring_trash.iter().map(|path| String::from_utf8_lossy(path)) {
+            let description = format!("{path} has a time to live, which counts from the last modification of a file");
+            let remedy = "remove it, and set trash_interval in [hdfs] instead";
+            let finding = HealthFinding::notice(Cause::ExpiringTrash, description, remedy)
+                .with_consequence("old files are deleted permanently as soon as Hadoop moves them to the trash");
+            findings.push(finding.with_command(format!("ashlar fs ttl clear {}", shell_word(&path))));
+        }
+    }
+
     pub(super) fn check_locks(&self, findings: &mut Vec<HealthFinding>) {
         for locks in &self.stuck_locks {
             let description = format!(
