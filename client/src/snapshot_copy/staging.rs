@@ -39,8 +39,13 @@ impl<'a> StagingDirectory<'a> {
     ) -> Result<Self, Error> {
         let name = name(transfer)?;
         let options = MkdirOptions { parents: true, mode: 0o700, ..MkdirOptions::default() };
-        let inode = client.mkdir((parent, name.clone()), options).await?.inode;
-        Ok(Self { client, parent, name, inode, run_id, next: AtomicU64::new(0) })
+        let directory = client.mkdir((parent, name.clone()), options).await?;
+        // A default ACL of the parent could deny the owner access, here and to all that is created here.
+        if directory.default_acl {
+            client.set_default_acl(directory.inode, None).await?;
+        }
+        attributes::make_writable(client, &directory).await?;
+        Ok(Self { client, parent, name, inode: directory.inode, run_id, next: AtomicU64::new(0) })
     }
 
     /// Returns a place that is not in use.

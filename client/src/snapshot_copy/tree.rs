@@ -188,9 +188,11 @@ impl<'a> Transfer<'a> {
             return Ok(None);
         }
         if original.attributes.is_directory() {
-            let directory = target.mkdir(place, MkdirOptions { mode: 0o700, ..MkdirOptions::default() }).await?.inode;
-            self.plan.set_key(directory, original.encryption_key.as_deref(), None).await?;
-            return Ok(Some(directory));
+            let directory = target.mkdir(place, MkdirOptions { mode: 0o700, ..MkdirOptions::default() }).await?;
+            // A default ACL of the parent can reduce that mode.
+            make_writable(target, &directory).await?;
+            self.plan.set_key(directory.inode, original.encryption_key.as_deref(), None).await?;
+            return Ok(Some(directory.inode));
         }
         if !has_links {
             return self.create(original, place, None).await.map(|_| None);

@@ -116,3 +116,17 @@ async fn restore_keeps_outside_links_and_directory_settings() -> Result<()> {
     );
     cluster.finish(&[]).await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn owner_restores_below_a_default_acl_without_write_permission() -> Result<()> {
+    let cluster = start_with_owner().await?;
+    as_owner(&cluster, "ashlar fs mkdir -p /data/a/b && echo old | ashlar fs put - /data/a/b/file")?;
+    as_owner(&cluster, "ashlar fs setfacl -m d:u::rx /data && ashlar fs snapshot create /data kept")?;
+    let acls = || as_owner(&cluster, "ashlar fs getfacl /data /data/a /data/a/b /data/a/b/file");
+    let before = acls()?;
+    as_owner(&cluster, "ashlar fs rm -r /data/a")?;
+    as_owner(&cluster, RESTORE)?;
+    ensure!(as_owner(&cluster, "ashlar fs cat /data/a/b/file")? == "old\n");
+    ensure!(acls()? == before, "{}", acls()?);
+    cluster.finish(&[]).await
+}
