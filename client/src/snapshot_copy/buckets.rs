@@ -15,7 +15,7 @@ use crate::model::error::Error;
 use crate::objects::{Bucket, ListKeys, MAX_KEYS};
 
 /// Maps a permission error to `None`. The check rejects a transfer that would have to enter such a directory.
-fn ignore_denied<T>(result: Result<Option<T>, Error>) -> Result<Option<T>, Error> {
+pub(super) fn ignore_denied<T>(result: Result<Option<T>, Error>) -> Result<Option<T>, Error> {
     match result {
         Err(error) if error.code() == Code::Denied => Ok(None),
         other => other,

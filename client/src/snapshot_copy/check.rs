@@ -3,7 +3,8 @@
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use types::{Code, ErrorClass, InodeId, Reason};
 
-use super::plan::{READ, TransferPlan, Treatment};
+use super::buckets::ignore_denied;
+use super::plan::{READ, TransferPlan, TransferPurpose, Treatment};
 use super::state::{self, InodeState};
 use super::walk::{TreeWalk, WalkedEntry};
 use super::{CONCURRENT_FILES, paths, refusal};
@@ -66,8 +67,23 @@ impl TransferPlan<'_> {
                 );
                 Err(self.refuse(&bucket.path, Reason::ImmutableVersion, &problem))
             }
+            None if self.purpose == TransferPurpose::Restore => self.check_plain_buckets().await,
             None => Ok(()),
         }
+    }
+
+    /// Refuses to remove the directory of a bucket. The undo of a restore would bring back the directory, but not the bucket.
+    async fn check_plain_buckets(&self) -> Result<(), Error> {
+        for bucket in self.copier.target.objects().buckets().await? {
+            if let Some(path) = ignore_denied(self.removed_path(bucket.attributes.inode).await)? {
+                let problem = format!(
+                    "it would have to be removed, but is the bucket {}; delete that through S3, or move it away",
+                    bucket.name
+                );
+                return Err(self.refuse(&path, Code::NotEmpty, &problem));
+            }
+        }
+        Ok(())
     }
 
     /// Returns the path in the base snapshot of a live target directory, if the transfer removes that directory.

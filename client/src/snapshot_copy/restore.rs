@@ -29,7 +29,7 @@ impl Client {
     ///
     /// - `Code::QuotaExceeded` if the directory cannot have another snapshot, or the restored files exceed a quota.
     /// - `Code::LockConflict` if a mirror or another restore is writing to the directory.
-    /// - `Code::NotEmpty` if it would remove a directory that has snapshots.
+    /// - `Code::NotEmpty` if it would remove a directory that has snapshots, or is a bucket.
     /// - `Code::Denied` or `Code::NotPermitted` if the user could not make a change by hand either.
     pub async fn restore_snapshot(
         &self,

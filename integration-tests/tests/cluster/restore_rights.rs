@@ -130,3 +130,15 @@ async fn owner_restores_below_a_default_acl_without_write_permission() -> Result
     ensure!(acls()? == before, "{}", acls()?);
     cluster.finish(&[]).await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_does_not_remove_a_bucket() -> Result<()> {
+    let cluster = start().await?;
+    cluster.shell("ashlar object mb older && ashlar fs snapshot allow /s3 && ashlar fs snapshot create /s3 kept")?;
+    cluster.shell("ashlar object mb newer && echo text | ashlar object put - older/key")?;
+    let restore = "ashlar fs snapshot restore --yes /s3 kept";
+    check_refused(&cluster, restore, "is the bucket newer")?;
+    cluster.shell(&format!("ashlar object ls newer && ashlar object rb newer && {restore}"))?;
+    ensure!(cluster.shell("ashlar object ls older")?.is_empty());
+    cluster.finish(&[]).await
+}
