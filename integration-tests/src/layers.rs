@@ -24,7 +24,7 @@ const CLIENT: Layers = &[
     ("objects", &["model", "metadata", "client", "files"]),
     ("snapshot_copy", &["model", "metadata", "client", "files", "objects"]),
     ("admin", &["model", "metadata", "client"]),
-    ("health", &["model", "client", "files", "admin"]),
+    ("health", &["model", "client", "files", "snapshot_copy", "admin"]),
 ];
 
 const S3_GATEWAY: Layers = &[

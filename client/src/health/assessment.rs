@@ -32,6 +32,7 @@ use crate::model::config::Config;
 use crate::model::error::Error;
 use crate::model::notification::SubscriptionStatus;
 use crate::model::snapshot::SnapshotSummary;
+use crate::snapshot_copy::restore::InterruptedRestore;
 
 /// The timeout of the requests for details. Some need the leader, which may be slow or absent.
 pub(super) const DETAILS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -110,6 +111,8 @@ pub struct Assessment {
     pub(super) expiring_trash: Vec<Vec<u8>>,
     /// The reason why each host was refused, keyed by IP address.
     pub(super) refused_hosts: BTreeMap<String, String>,
+    /// The restores that [`Self::probe`] has found unfinished.
+    pub(super) interrupted_restores: Vec<InterruptedRestore>,
     /// The errors of [`Self::probe`].
     pub(super) failed_writes: BTreeMap<NodeId, Rejection>,
 }
@@ -146,6 +149,7 @@ impl From<Facts> for Assessment {
             open_files: Vec::new(),
             expiring_trash: Vec::new(),
             refused_hosts: BTreeMap::new(),
+            interrupted_restores: Vec::new(),
             failed_writes: BTreeMap::new(),
         }
     }

@@ -149,6 +149,8 @@ pub enum Cause {
     Overload,
     /// The trash of Hadoop's clients has a time to live, which deletes old files as soon as they are moved there.
     ExpiringTrash,
+    /// The restore of a snapshot has stopped before its end.
+    InterruptedRestore,
 }
 
 impl Cause {
@@ -222,6 +224,7 @@ impl Cause {
             Self::TimeAhead => "time ahead",
             Self::Overload => "overload",
             Self::ExpiringTrash => "expiring trash",
+            Self::InterruptedRestore => "interrupted restore",
         }
     }
 }

@@ -15,10 +15,12 @@ use crate::boxed;
 use crate::client::Client;
 use crate::files::writer;
 use crate::model::config::Config;
+use crate::snapshot_copy::restore;
 
 /// The timeout of a test write. It exceeds the default of `slow_hop_after`.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_CONCURRENT_WRITES: usize = 32;
+const MAX_CONCURRENT_QUERIES: usize = 64;
 
 impl Assessment {
     /// Runs active tests that no namenode can run on behalf of this machine, and adds their results.
@@ -36,6 +38,16 @@ impl Assessment {
         if !is_safe_mode && self.health().0 != Health::Unavailable {
             self.probe_writes(config).await;
         }
+    }
+
+    /// Takes a query for each directory with snapshots, so it is not part of every assessment. It skips those that the user cannot read.
+    async fn find_interrupted_restores(&mut self, client: &Client) {
+        let directories = self.snapshots.iter().flat_map(|summary| &summary.directories);
+        let inodes: Vec<_> =
+            directories.filter(|directory| directory.count > 0).map(|directory| directory.inode).collect();
+        let results = stream::iter(inodes).map(|inode| restore::find_interrupted(client, inode));
+        let results: Vec<_> = results.buffered(MAX_CONCURRENT_QUERIES).collect().await;
+        self.interrupted_restores = results.into_iter().flatten().flatten().collect();
     }
 
     #[boxed]
@@ -72,6 +84,7 @@ impl Assessment {
         let failures: Vec<_> =
             stream::iter(targets).map(&write).buffer_unordered(MAX_CONCURRENT_WRITES).collect().await;
         self.failed_writes.extend(failures.into_iter().flatten());
+        self.find_interrupted_restores(&client).await;
         if let Err(error) = client.close().await {
             tracing::debug!(%error, "cannot close the session");
         }

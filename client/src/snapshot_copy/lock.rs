@@ -20,6 +20,22 @@ const EXPIRY_MARGIN: Duration = Duration::from_secs(10);
 
 static NEXT_OWNER: AtomicU64 = AtomicU64::new(1 << 62);
 
+fn request_of(owner: u64) -> LockRequest {
+    LockRequest {
+        owner,
+        family: LockFamily::Ranges,
+        first: LOCKED_BYTE,
+        last: LOCKED_BYTE,
+        kind: Some(LockKind::Write),
+        pid: std::process::id(),
+    }
+}
+
+/// Returns whether a transfer is writing to a directory. A killed one counts until its session expires.
+pub(super) async fn is_held(client: &Client, directory: InodeId) -> Result<bool, Error> {
+    Ok(client.test_lock(directory, request_of(NEXT_OWNER.fetch_add(1, Ordering::Relaxed))).await?.is_some())
+}
+
 /// Runs `work` under the lock of a directory, with a client whose changes fail if the lock is lost.
 pub(super) async fn with_lock<T>(
     client: &Client,
@@ -29,15 +45,7 @@ pub(super) async fn with_lock<T>(
     work: impl AsyncFnOnce(&Client) -> Result<T, Error>,
 ) -> Result<T, Error> {
     let owner = NEXT_OWNER.fetch_add(1, Ordering::Relaxed);
-    let pid = std::process::id();
-    let request = LockRequest {
-        owner,
-        family: LockFamily::Ranges,
-        first: LOCKED_BYTE,
-        last: LOCKED_BYTE,
-        kind: Some(LockKind::Write),
-        pid,
-    };
+    let request = request_of(owner);
     let session = match try_lock(client, directory, request).await {
         Err(error) if error.code() == Code::LockConflict => {
             let timeout = client.defaults().session_timeout + EXPIRY_MARGIN;

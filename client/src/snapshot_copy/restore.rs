@@ -1,5 +1,7 @@
 //! Restores a directory to one of its snapshots.
 
+use types::InodeId;
+
 use super::bandwidth::Bandwidth;
 use super::content::ContentCopier;
 use super::plan::{TransferPlan, TransferPurpose};
@@ -40,6 +42,35 @@ impl Client {
         let restore = async |client: &Client| restore(client, snapshot, &path, progress).await;
         Box::pin(lock::with_lock(&self.verbatim(), snapshot.directory, &path, progress, restore)).await
     }
+}
+
+/// A restore that has stopped before its end.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct InterruptedRestore {
+    pub(crate) directory: Vec<u8>,
+    /// The name of the snapshot that it was restoring, if that is known.
+    pub(crate) snapshot: Option<String>,
+}
+
+/// Returns the latest restore of a directory if it has left its staging directory, and no process continues it.
+#[boxed]
+pub(crate) async fn find_interrupted(client: &Client, directory: InodeId) -> Result<Option<InterruptedRestore>, Error> {
+    let Some(SnapshotDirectory { path, snapshots, .. }) = client.snapshots(directory).await? else { return Ok(None) };
+    let Some(undo) = snapshots.iter().rfind(|snapshot| snapshot.name.starts_with(BEFORE_PREFIX)) else {
+        return Ok(None);
+    };
+    // The lock is tested first, because a restore that ends removes its directory before its lock.
+    if lock::is_held(client, directory).await? {
+        return Ok(None);
+    }
+    let Some(staging) = paths::optional(client.lstat((directory, staging::name(undo)?)).await)? else {
+        return Ok(None);
+    };
+    let goal = client.xattr(staging.inode, staging::GOAL).await.ok();
+    Ok(Some(InterruptedRestore {
+        directory: path,
+        snapshot: goal.map(|name| String::from_utf8_lossy(&name).into_owned()),
+    }))
 }
 
 #[boxed]

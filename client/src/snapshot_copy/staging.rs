@@ -10,7 +10,11 @@ use crate::boxed;
 use crate::client::Client;
 use crate::model::error::Error;
 use crate::model::options::MkdirOptions;
+use crate::model::options::XattrMode;
 use crate::model::snapshot::Snapshot;
+
+/// The attribute of a restore's staging directory that names its snapshot. Versions before 0.5.0 set none.
+pub(super) const GOAL: &[u8] = b"user.ashlar.snapshot";
 
 pub(super) struct StagingDirectory<'a> {
     client: &'a Client,
@@ -46,6 +50,11 @@ impl<'a> StagingDirectory<'a> {
         }
         attributes::make_writable(client, &directory).await?;
         Ok(Self { client, parent, name, inode: directory.inode, run_id, next: AtomicU64::new(0) })
+    }
+
+    /// Records the snapshot that is being restored, for the command that resumes an interrupted restore.
+    pub(super) async fn record_goal(&self, snapshot: &Snapshot) -> Result<(), Error> {
+        self.client.set_xattr(self.inode, GOAL, snapshot.name.as_bytes(), XattrMode::Any).await
     }
 
     /// Returns a place that is not in use.

@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 use types::{InodeId, Name};
 
 use super::attributes::make_writable;
-use super::plan::{TransferPlan, Treatment};
+use super::plan::{TransferPlan, TransferPurpose, Treatment};
 use super::staging::StagingDirectory;
 use super::walk::TreeWalk;
 use super::{CONCURRENT_FILES, paths, versions};
@@ -58,6 +58,9 @@ impl TransferPlan<'_> {
         make_writable(target, &target.lstat(root).await?).await?;
         self.copy_top_key().await?;
         let staging = StagingDirectory::open(target, root, self.from.unwrap_or(self.to), self.base.id).await?;
+        if self.purpose == TransferPurpose::Restore {
+            staging.record_goal(self.to).await?;
+        }
         let transfer = Transfer {
             plan: self,
             staging,

@@ -3,7 +3,8 @@
 use client::health::{Assessment, Cause, DetailedOverview, Health};
 
 /// The causes whose findings name files, directories or buckets.
-const CAUSES_WITH_PATHS: [Cause; 10] = [
+const CAUSES_WITH_PATHS: [Cause; 11] = [
+    Cause::InterruptedRestore,
     Cause::ExpiringTrash,
     Cause::StuckFile,
     Cause::StuckLocks,

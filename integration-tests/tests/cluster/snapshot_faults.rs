@@ -74,6 +74,13 @@ async fn interrupted_restore_resumes() -> Result<()> {
         interrupt_restore(cluster.client().await?, entries).await?;
     }
     ensure!(cluster.ashlar(&["fs", "ls", "/data"])?.contains(".ashlar-staging-"));
+    let finding = crate::operator::until_finding(&cluster, "interrupted-restore").await?;
+    let documented = integration_tests::manual::commands(
+        "runbook.md",
+        "Interrupted restore",
+        &[("DIR", "/data"), ("NAME", "kept")],
+    )?;
+    ensure!(finding["commands"] == serde_json::json!(documented), "{finding}");
     let first_undo = snapshot_names(&cluster, "/data")?[2].clone();
     for (name, expected) in [("kept", "kept"), (first_undo.as_str(), "changed")] {
         let printed = cluster.shell(&format!("ashlar fs snapshot restore --yes /data {name} 2>&1"))?;
@@ -84,6 +91,7 @@ async fn interrupted_restore_resumes() -> Result<()> {
         let local = tempfile::tempdir()?;
         let get = format!("ashlar fs get -r /data present && ashlar fs get -r /data/.snapshot/{expected} expected");
         cluster.shell(&format!("cd {} && {get} && diff -r expected present >&2", local.path().display()))?;
+        crate::operator::until_no_finding(&cluster, "interrupted-restore").await?;
     }
     cluster.finish(&[]).await
 }

@@ -1,4 +1,4 @@
-//! Snapshot schedules and mirrors that have fallen behind.
+//! Snapshot schedules and mirrors that have fallen behind, and restores that have stopped.
 
 use std::time::Duration;
 
@@ -18,6 +18,17 @@ impl Assessment {
             let finding =
                 HealthFinding::notice(Cause::UncheckedSnapshots, description, "list them, and read the error");
             findings.push(finding.with_command("ashlar fs snapshot ls"));
+        }
+        for restore in &self.interrupted_restores {
+            let path = String::from_utf8_lossy(&restore.directory);
+            let snapshot =
+                restore.snapshot.as_deref().map_or_else(|| "NAME".to_owned(), |name| shell_word(name).to_string());
+            let description = format!("a restore of {path} was interrupted");
+            let finding = HealthFinding::notice(Cause::InterruptedRestore, description, "run it again")
+                .with_consequence(
+                    "the directory is a mixture of two states, and some entries are in its .ashlar-staging-*",
+                );
+            findings.push(finding.with_command(format!("ashlar fs snapshot restore {} {snapshot}", shell_word(&path))));
         }
         let Some(summary) = &self.snapshots else { return };
         for directory in &summary.directories {
