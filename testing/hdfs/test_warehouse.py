@@ -163,3 +163,16 @@ def test_fsck_reports_lost_blocks(cluster, web):
     cluster.spawn("nn1", "namenode", f"--config={cluster.root}/node-nn1.toml")
     wait_until("the datanodes count as dead", lambda: fsck("ugi=root").endswith("is CORRUPT\n"))
     assert "\t/lost.jar\n" in fsck("ugi=root&listcorruptfileblocks=1")
+
+
+def test_trash_in_the_target_of_a_mirror_is_left_alone(cluster, web):
+    web.makedirs("/primary/home/.Trash/Current/file")
+    web.makedirs("/user")
+    mirror = ["mirror", "/primary/home", "--to", f"{cluster.root}/client.toml:/user/mirrored"]
+    cluster.run(*mirror)
+    # Homes are visited in the order of their names.
+    for _ in range(2):
+        web.makedirs("/user/witness/.Trash/Current/file")
+        wait_until("a pass has made a checkpoint", lambda: "Current" not in web.list("/user/witness/.Trash"))
+    assert web.list("/user/mirrored/.Trash") == ["Current"]
+    cluster.run(*mirror)

@@ -62,7 +62,8 @@ impl TrashEmptier<'_> {
 
     /// Visits every home directory and encryption zone, and returns the failures with their paths.
     async fn pass(&self) -> Result<Vec<(String, client::Error)>, client::Error> {
-        let mut failures = self.visit_homes().await?;
+        let standbys = self.standbys().await?;
+        let mut failures = self.visit_homes(&standbys).await?;
         if !self.gateway().may_encrypt() {
             return Ok(failures);
         }
@@ -70,12 +71,22 @@ impl TrashEmptier<'_> {
             Err(error) if error.reason() == Some(Reason::NotSuperuser) => Vec::new(),
             zones => zones?,
         };
-        for zone in zones {
+        for zone in zones.iter().filter(|zone| !is_mirrored(&standbys, &zone.path)) {
             if let Err(error) = self.visit_zone(zone.inode).await {
                 failures.push((paths::child(&paths::escape(&zone.path.to_bytes()), TRASH), error));
             }
         }
         Ok(failures)
+    }
+
+    /// Returns the targets of mirrors. A change there would fail the next round, which brings the checkpoints of the source anyway.
+    async fn standbys(&self) -> Result<Vec<Path>, client::Error> {
+        let directories = match self.gateway().snapshot_summary().await {
+            Err(error) if error.code() == Code::NotSupported => Vec::new(),
+            summary => summary?.directories,
+        };
+        let standbys = directories.iter().filter(|directory| directory.standby.is_some());
+        Ok(standbys.filter_map(|directory| Path::parse(&directory.path).ok()).collect())
     }
 
     /// Visits the trash of every user in a zone, and returns the first failure.
@@ -93,13 +104,17 @@ impl TrashEmptier<'_> {
         result
     }
 
-    async fn visit_homes(&self) -> Result<Vec<(String, client::Error)>, client::Error> {
+    async fn visit_homes(&self, standbys: &[Path]) -> Result<Vec<(String, client::Error)>, client::Error> {
         let mut failures = Vec::new();
-        let Some(mut homes) = present(self.gateway().list(Path::parse(HOMES).expect("a valid path")).await)? else {
+        let top = Path::parse(HOMES).expect("a valid path");
+        let Some(mut homes) = present(self.gateway().list(&top).await)? else {
             return Ok(failures);
         };
         while let Some(page) = homes.next_page().await? {
             for home in page.iter().filter(|home| home.attributes.is_directory()) {
+                if top.join(home.name.clone()).is_ok_and(|home| is_mirrored(standbys, &home)) {
+                    continue;
+                }
                 if let Err(error) = self.visit(&home.name, entry(home.attributes.inode, TRASH)).await {
                     failures.push((format!("/user/{}/.Trash", home.name), error));
                 }
@@ -153,6 +168,12 @@ impl TrashEmptier<'_> {
             .client()
             .clone()
     }
+}
+
+/// Returns whether the trash in a directory lies in the target of a mirror.
+fn is_mirrored(standbys: &[Path], directory: &Path) -> bool {
+    let trash = directory.join(Name::new(TRASH).expect("a valid name"));
+    trash.is_ok_and(|trash| standbys.iter().any(|standby| trash.starts_with(standby)))
 }
 
 fn entry(directory: InodeId, name: &[u8]) -> Place {
