@@ -136,7 +136,15 @@ def test_old_descriptors_of_a_killed_mount_fail_and_reach_no_other_file(node, tm
         synced_elsewhere, seen = (os.open(volume / name, os.O_CREAT | os.O_WRONLY) for name in ("elsewhere", "seen"))
         os.write(synced_elsewhere, b"buffered")
         fcntl.flock(seen, fcntl.LOCK_EX)
+        os.write(seen, b"buffered")
+        synced = os.open(volume / "synced", os.O_CREAT | os.O_WRONLY)
+        os.write(synced, b"durable")
+        os.fsync(synced)
         node.kill_mounts()
+
+        with (volume / "synced").open("a") as file:
+            os.fsync(file.fileno())
+        assert errno_of(os.close, synced) == "ESTALE"
 
         with contextlib.ExitStack() as stack:
             others = [stack.enter_context((volume / f"new{number}").open("wb", buffering=0)) for number in range(20)]

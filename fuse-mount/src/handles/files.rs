@@ -273,7 +273,7 @@ impl FileTable {
             quota_directories,
             write_sessions: WriteSessions::default(),
             hold: Arc::new(hold),
-            ledger_entry: writers.map(|writers| Arc::new(writers.record(inode, FileHandle(handle)))),
+            ledger_entry: writers.map(|writers| Arc::new(writers.reserve(inode, FileHandle(handle)))),
         });
         self.open.lock().insert(handle, open_file);
         FileHandle(handle)

@@ -283,6 +283,7 @@ impl FileTable {
             .admission
             .may_buffer(&open_file.quota_directories, data.len() as u64, open_file.file.replication().into())
             .await;
+        let running_write = open_file.ledger_entry.as_ref().map(|entry| entry.begin_write());
         if context.from_pages {
             open_file.file.write_accepted(offset, data, origin).await?;
         } else if !may_buffer {
@@ -292,6 +293,7 @@ impl FileTable {
         } else {
             open_file.file.write(offset, data, origin).await?;
         }
+        drop(running_write);
         if let Some(session) = session {
             open_file.write_sessions.record(session);
         }
@@ -326,11 +328,16 @@ impl FileTable {
             tracing::warn!(inode = %file.inode, "failing a sync: the previous mount may have lost writes to the file");
             return Err(Errno::EIO.into());
         }
+        let ledger = self.writers.as_ref().map(|writers| (writers, writers.begin_sync()));
         let flush_result = self.check_flush(handle, file.sync()).await;
         let commit_result = self.client.sync_file_changes(file.inode).await.map_err(FuseError::from);
         let barrier_result = self.write_back.losses().file_barrier(file.inode).map_err(FuseError::from);
         // The errors of the barrier take precedence, because they are the cause of the others.
-        commit_result.and(barrier_result).and(flush_result).and(open_file.write_sessions.take_loss(file))
+        commit_result.and(barrier_result).and(flush_result).and(open_file.write_sessions.take_loss(file))?;
+        if let Some((writers, start)) = ledger {
+            writers.end_sync(file.inode, start);
+        }
+        Ok(())
     }
 
     /// Syncs a directory: commits all deferred changes, and fails if anything was lost that has not been reported.

@@ -1,4 +1,4 @@
-//! Records the handles that are open for writing in a memory file, which a keeper passes to the successor of a killed mount.
+//! Records the handles with unsynced writes in a memory file, which a keeper passes to the successor of a killed mount.
 //!
 //! Data that such a handle had buffered is lost. Linux reports a failed write-back to the next `fsync` of the file through any descriptor,
 //! unless a program has seen it already, and databases that write in one process and sync in another depend on that. A successor does the
@@ -39,18 +39,78 @@ struct Slots {
     lost: HashMap<InodeId, Vec<(FileHandle, u64)>>,
     /// The flags that this process has set.
     flags: HashSet<u64>,
+    /// The recorded handles of this process, by inode and slot.
+    unsynced: HashMap<InodeId, HashMap<u64, UnsyncedWrites>>,
+    /// The number of writes that have ended.
+    ended_writes: u64,
 }
+
+#[derive(Debug, Default)]
+struct UnsyncedWrites {
+    running: usize,
+    /// The value of [`Slots::ended_writes`] after the last one.
+    last_end: u64,
+}
+
+/// The start of a sync, which covers only the writes that have ended before it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct SyncStart(u64);
 
 /// A slot that is freed when this is dropped.
 #[derive(Debug)]
 pub(crate) struct LedgerEntry {
     ledger: Arc<WriterLedger>,
     slot: u64,
+    inode: InodeId,
+    handle: FileHandle,
+}
+
+impl LedgerEntry {
+    /// Records the handle before a write is accepted. No sync erases it until the result is dropped.
+    pub(crate) fn begin_write(&self) -> RunningWrite<'_> {
+        // The slot is written under the lock, or a sync that erases it could overtake this write.
+        let mut slots = self.ledger.slots.lock();
+        let writes = slots.unsynced.entry(self.inode).or_default().entry(self.slot).or_insert_with(|| {
+            self.write();
+            UnsyncedWrites::default()
+        });
+        writes.running += 1;
+        RunningWrite(self)
+    }
+
+    fn write(&self) {
+        self.ledger.write(self.slot, u128::from(self.handle.0) << 64 | u128::from(self.inode.get()));
+    }
 }
 
 impl Drop for LedgerEntry {
     fn drop(&mut self) {
+        self.ledger.slots.lock().forget_writes(self.inode, |slot, _| slot == self.slot);
         self.ledger.free(self.slot);
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct RunningWrite<'a>(&'a LedgerEntry);
+
+impl Drop for RunningWrite<'_> {
+    fn drop(&mut self) {
+        let slots = &mut *self.0.ledger.slots.lock();
+        slots.ended_writes += 1;
+        if let Some(writes) = slots.unsynced.get_mut(&self.0.inode).and_then(|file| file.get_mut(&self.0.slot)) {
+            writes.running -= 1;
+            writes.last_end = slots.ended_writes;
+        }
+    }
+}
+
+impl Slots {
+    fn forget_writes(&mut self, inode: InodeId, mut is_forgotten: impl FnMut(u64, &UnsyncedWrites) -> bool) {
+        let Some(file) = self.unsynced.get_mut(&inode) else { return };
+        file.retain(|slot, writes| !is_forgotten(*slot, writes));
+        if file.is_empty() {
+            self.unsynced.remove(&inode);
+        }
     }
 }
 
@@ -80,7 +140,8 @@ impl WriterLedger {
         &self.file
     }
 
-    pub(crate) fn record(self: &Arc<Self>, inode: InodeId, handle: FileHandle) -> LedgerEntry {
+    /// Reserves a slot for a handle. It stays empty until the first write.
+    pub(crate) fn reserve(self: &Arc<Self>, inode: InodeId, handle: FileHandle) -> LedgerEntry {
         let slot = {
             let mut slots = self.slots.lock();
             slots.free.pop().unwrap_or_else(|| {
@@ -88,8 +149,28 @@ impl WriterLedger {
                 slots.count - 1
             })
         };
-        self.write(slot, u128::from(handle.0) << 64 | u128::from(inode.get()));
-        LedgerEntry { ledger: self.clone(), slot }
+        LedgerEntry { ledger: self.clone(), slot, inode, handle }
+    }
+
+    fn record(self: &Arc<Self>, inode: InodeId, handle: FileHandle) -> LedgerEntry {
+        let entry = self.reserve(inode, handle);
+        entry.write();
+        entry
+    }
+
+    pub(crate) fn begin_sync(&self) -> SyncStart {
+        SyncStart(self.slots.lock().ended_writes)
+    }
+
+    /// Erases the handles of a file whose writes a successful sync has covered, whichever handle it came from.
+    pub(crate) fn end_sync(&self, inode: InodeId, SyncStart(start): SyncStart) {
+        self.slots.lock().forget_writes(inode, |slot, writes| {
+            let is_synced = writes.running == 0 && writes.last_end <= start;
+            if is_synced {
+                self.write(slot, 0);
+            }
+            is_synced
+        });
     }
 
     /// Returns a function that sets and clears a flag of its own.
@@ -112,7 +193,7 @@ impl WriterLedger {
         }
     }
 
-    /// Returns the files that killed predecessors had open for writing, and whose loss no program has seen.
+    /// Returns the files that killed predecessors had written and not synced, and whose loss no program has seen.
     pub(crate) fn lost_files(&self) -> Vec<InodeId> {
         self.slots.lock().lost.keys().copied().collect()
     }
@@ -182,6 +263,29 @@ mod tests {
         let second = successor(&first);
         assert!(has_inherited_flag(&second) && second.lost_files().is_empty());
         assert!(!has_inherited_flag(&successor(&second)));
+    }
+
+    #[test]
+    fn sync_erases_only_the_writes_that_have_ended_before_it() {
+        let (ledger, inode) = (Arc::new(WriterLedger::create().expect("a memory file")), InodeId::new(5));
+        let is_lost = || successor(&ledger).lost_files() == [inode];
+        let entry = ledger.reserve(inode, FileHandle(1));
+        assert!(!is_lost());
+
+        let write = entry.begin_write();
+        ledger.end_sync(inode, ledger.begin_sync());
+        assert!(is_lost(), "the write is still running");
+        let early_sync = ledger.begin_sync();
+        drop(write);
+        ledger.end_sync(inode, early_sync);
+        assert!(is_lost(), "the write has ended during the sync");
+        ledger.end_sync(inode, ledger.begin_sync());
+        assert!(!is_lost());
+
+        drop(entry.begin_write());
+        assert!(is_lost());
+        drop(entry);
+        assert!(!is_lost() && ledger.slots.lock().unsynced.is_empty());
     }
 
     #[test]
