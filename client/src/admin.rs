@@ -30,9 +30,11 @@ pub(crate) mod volumes;
 pub(crate) mod writable;
 
 use std::io;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
+use nonpoison::Mutex;
 use proto::v1;
 use proto::v1::admin_client::AdminClient;
 use tonic::transport::{Channel, Endpoint};
@@ -78,6 +80,8 @@ pub struct Admin {
     /// The human-readable operator name that is recorded with changes.
     operator: String,
     connector: NamenodeConnector,
+    /// The address of the leader that was found last. Clones share it.
+    last_leader: Arc<Mutex<Option<String>>>,
 }
 
 impl Admin {
@@ -85,7 +89,7 @@ impl Admin {
         let config = client.0.config.clone();
         let operator = default_operator(&config);
         let connector = client.0.metadata.connector().clone();
-        Self { config, client: Some(client), operator, connector }
+        Self { config, client: Some(client), operator, connector, last_leader: Arc::default() }
     }
 
     /// Creates an administration API that contacts the configured namenodes directly.
@@ -94,7 +98,7 @@ impl Admin {
     pub fn unconnected(config: &Config) -> Self {
         let operator = default_operator(config);
         let connector = NamenodeConnector::of_process();
-        Self { config: config.clone(), client: None, operator, connector }
+        Self { config: config.clone(), client: None, operator, connector, last_leader: Arc::default() }
     }
 
     /// Sets the operator name that is recorded with jobs and other changes. Defaults to the configured uid.
@@ -300,6 +304,22 @@ impl Admin {
         self.call_leader_within(LEADER_TIMEOUT, call).await
     }
 
+    /// Sends a query like [`Self::call_leader`], but first to the leader of an earlier call. Finding the leader waits for every
+    /// namenode, also for one that hangs. Only a query may be repeated in this way.
+    pub(crate) async fn query_last_leader<T, F>(&self, call: impl Fn(AdminClient<Channel>) -> F) -> Result<T, Fault>
+    where
+        F: Future<Output = Result<T, tonic::Status>>,
+    {
+        let last_leader = self.last_leader.lock().clone();
+        if let Some(address) = last_leader {
+            let attempt = async { call(self.dial(&address).await?).await.map_err(|status| fault_from_status(&status)) };
+            if let Ok(reply) = with_timeout(self.request_timeout(), attempt).await {
+                return Ok(reply);
+            }
+        }
+        self.call_leader(call).await
+    }
+
     pub(crate) async fn call_leader_within<T, F>(
         &self,
         timeout: Duration,
@@ -312,7 +332,10 @@ impl Admin {
         let attempt = async {
             loop {
                 let leader = match self.leader().await? {
-                    Ok(leader) => self.dial(&leader).await,
+                    Ok(leader) => {
+                        *self.last_leader.lock() = Some(leader.clone());
+                        self.dial(&leader).await
+                    }
                     Err(no_leader) => Err(no_leader),
                 };
                 match leader {

@@ -40,7 +40,7 @@ impl Admin {
         while sessions.len() < limit {
             let after = sessions.last().map(|last| last.id).or(after);
             let request = v1::ListSessionsRequest { after: after.map_or(0, SessionId::get) };
-            let reply = self.call_leader(|mut leader| async move { leader.list_sessions(request).await }).await;
+            let reply = self.query_last_leader(|mut leader| async move { leader.list_sessions(request).await }).await;
             let page = reply.map_err(|fault| Error::new("list", "the sessions", fault))?.into_inner().sessions;
             if page.last().is_none_or(|last| last.session <= request.after) {
                 break;
