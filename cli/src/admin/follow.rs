@@ -48,7 +48,7 @@ pub(super) async fn follow(
     if json {
         out.json(&JobJson::new(&job))?;
     } else if no_wait {
-        out.line(format!("{id} is already running; see ashlar admin job show {}", id.get()))?;
+        out.line(format!("{id} has started; see ashlar admin job show {}", id.get()))?;
     } else if job.state == JobState::Done {
         out.line(&result)?;
     }

@@ -1,6 +1,6 @@
 //! The sources of copies that share blocks: files and objects of the present, of a snapshot, or noncurrent versions.
 
-use types::{InodeId, SnapshotId};
+use types::{ClusterLevel, InodeId, SnapshotId};
 
 use crate::model::{
     BlockState, BucketRow, Error, ExtentRow, FileData, InodeBody, InodeRow, Outcome, PathRef, Right, Rows,
@@ -13,6 +13,8 @@ use crate::rules::snapshots::view::SnapshotView;
 use crate::rules::transaction::Transaction;
 use crate::rules::versions::{self, KeyVersions};
 use crate::rules::{key_access, resolve, upload};
+
+const DIRECTORY_ERROR_LEVEL: ClusterLevel = ClusterLevel::new(5);
 
 /// An object to copy.
 pub(crate) struct SourceObject {
@@ -51,6 +53,10 @@ fn read_object(
     key_access::check_customer_key(view, caller, &row, || key.show())?;
     if bucket::etag(&row)? != source.etag {
         return Err(changed().into());
+    }
+    // Errors are stored as results, so all members must choose the same one.
+    if row.body == InodeBody::Directory && view.system()?.is_some_and(|system| system.level >= DIRECTORY_ERROR_LEVEL) {
+        return Err(Error::IsDirectory { place: key.show() }.into());
     }
     let InodeBody::File(file) = &row.body else { return Err(Error::NotAFile { place: key.show() }.into()) };
     if let Some(lease) = if file.writing { view.lease(row.inode)? } else { None }

@@ -125,7 +125,11 @@ impl Assessment {
         let replicas = count(lost, "damaged replica", "damaged replicas");
         let description = format!("{} found {replicas} on volume {}{when}", name(datanode), self.path_of(volume));
         let remedy = "they are replaced from good ones; check that disk and the memory of its host, and scrub it";
-        let finding = HealthFinding::notice(Cause::DamagedReplicas, description, remedy);
+        let mut finding = HealthFinding::notice(Cause::DamagedReplicas, description, remedy);
+        if self.incidents.iter().any(|incident| incident.kind == IncidentKind::Restore) {
+            finding = finding
+                .with_consequence("after a restore, one that no file uses is kept, and each scrub finds it again");
+        }
         Some(
             finding
                 .with_command(format!("ashlar admin scrub {}", datanode.node.get()))
