@@ -424,7 +424,7 @@ mod tests {
             silent: vec![NodeId::new(103)],
         };
         let blocked_job = Job { held: vec![held_block], held_total: 3, ..drain_job.clone() };
-        let line = "  /a\\u{1b}b (blk_17.0): no copy can be read: bring back datanode 103";
+        let line = "  /a\\u{1b}b (blk_17.0): it or its stripe cannot be read: bring back datanode 103";
         assert_eq!(held_block_lines(&blocked_job), [line, "  and 2 more blocks"]);
         let json = serde_json::to_value(JobJson::new(&blocked_job)).expect("the job serializes");
         assert_eq!((&json["held"][0]["reason"], &json["held_total"]), (&"no-source".into(), &3.into()));

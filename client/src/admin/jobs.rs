@@ -196,7 +196,7 @@ impl HeldBlock {
                 let silent: Vec<String> = self.silent.iter().map(|node| node.get().to_string()).collect();
                 match silent[..] {
                     [] => "no good copy is left".to_owned(),
-                    _ => format!("no copy can be read: bring back datanode {}", silent.join(" or ")),
+                    _ => format!("it or its stripe cannot be read: bring back datanode {}", silent.join(" or ")),
                 }
             }
         };
@@ -470,7 +470,10 @@ mod tests {
         let lost = v1::HeldBlock { session: 0, client: String::new(), ..wire(v1::HoldReason::Written) };
         assert!(explain(lost).contains("its writer is lost"));
         assert!(explain(wire(v1::HoldReason::NoRoom)).contains("has room for 1.00MiB"));
-        assert_eq!(explain(wire(v1::HoldReason::NoSource)), "no copy can be read: bring back datanode 101 or 103");
+        assert_eq!(
+            explain(wire(v1::HoldReason::NoSource)),
+            "it or its stripe cannot be read: bring back datanode 101 or 103"
+        );
         let last = v1::HeldBlock { last: true, ..wire(v1::HoldReason::Waiting) };
         assert_eq!(explain(last), "to be copied; the last good copy is here");
         assert_eq!(

@@ -86,13 +86,14 @@ pub fn explain(
         return None;
     }
     let hold = blocking_reason((block, row), column, (work, &Erasures::of(stripe, facts)), facts)?;
-    let silent =
-        stripe.columns.iter().filter(|column| facts.live(&column.home).is_none()).map(|column| column.home.node);
+    // The homes of lost columns may have moved to empty volumes, so the replicas show which datanodes must return.
+    let replicas = stripe.blocks().flat_map(|(_, row)| &row.replicas);
+    let silent: BTreeSet<NodeId> = replicas.filter(|at| facts.live(at).is_none()).map(|at| at.node).collect();
     Some(DrainExplanation {
         reason: hold,
         last: lost_without(stripe, facts, node) > 0,
         lacks_room: hold == DrainReason::NoTarget && work.stuck != Some(StuckReason::TooFewHosts),
-        dead_nodes: if hold == DrainReason::NoSource { silent.collect() } else { Vec::new() },
+        dead_nodes: if hold == DrainReason::NoSource { silent.into_iter().collect() } else { Vec::new() },
     })
 }
 
@@ -109,6 +110,9 @@ fn blocking_reason(
         Some(DrainReason::NoSource)
     } else if work.has_steps() {
         Some(DrainReason::Waiting)
+    } else if work.stuck == Some(StuckReason::LostData) {
+        // The block is readable, but its stripe needs its home until the other columns return.
+        Some(DrainReason::NoSource)
     } else {
         Some(DrainReason::NoTarget)
     }

@@ -236,6 +236,22 @@ fn rebuild_is_delayed_only_with_a_margin_of_two() {
 }
 
 #[test]
+fn drain_names_the_silent_datanodes_of_an_incomplete_stripe() {
+    let mut world = StripeWorld::with_racks(&[1; 5], "any:2+1", 2);
+    world.fill(2);
+    let [first, second, parity] = world.stripe().homes()[..] else { panic!("three columns") };
+    [first, second].into_iter().for_each(|home| world.volume(home).liveness = Liveness::Dead);
+    world.facts.node_states.insert(parity.node, Availability::Draining);
+    world.settle();
+    let stripe = world.stripe();
+    let work = stripes::plan(&stripe, &world.stripe_facts());
+    let block = stripe.columns[2].blocks[0].0;
+    let explanation = stripes::explain(&stripe, &work, block, &world.facts, parity.node).expect("it holds the drain");
+    assert!(!explanation.lacks_room);
+    assert_eq!(explanation.dead_nodes, [first.node.min(second.node), first.node.max(second.node)]);
+}
+
+#[test]
 fn stripes_narrow_when_hosts_leave_and_widen_when_they_return() {
     let (mut world, _) = coded(9, "any:6+2", 60);
     assert_eq!(world.codes(), ["6+2".to_owned()].into());
