@@ -129,7 +129,7 @@ def test_file_of_a_directory_is_locked_while_it_is_connected(cluster, directory,
     first, second = NbdServer(cluster, directory), NbdServer(cluster, directory)
     handle = connect(first.uri("vm"))
     handle.pwrite(b"unflushed", 0)
-    with pytest.raises(nbd.Error):
+    with pytest.raises(nbd.Error, match="policy"):
         connect(second.uri("vm"))
     handle.shutdown()
     assert connect(second.uri("vm")).pread(9, 0) == b"unflushed"

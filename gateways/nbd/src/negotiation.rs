@@ -193,7 +193,11 @@ async fn read_option(stream: &mut Connection) -> io::Result<(OptionHeader, Resul
 /// Converts an export error and logs it, because some clients do not display the message.
 fn unavailable(error: ExportError) -> OptionError {
     info!(%error, "export refused");
-    OptionError::Unavailable(error.to_string())
+    match error {
+        // Clients show only "no such export" for the other code, although the listing has the disk.
+        ExportError::InUse { .. } => OptionError::Policy(error.to_string()),
+        _ => OptionError::Unavailable(error.to_string()),
+    }
 }
 
 #[cfg(test)]
