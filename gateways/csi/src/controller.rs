@@ -29,6 +29,8 @@ const EXPAND_VOLUME: i32 = 9;
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
 /// The time between two queries of the cluster's default replication.
 const REPLICATION_POLL: Duration = Duration::from_secs(30);
+/// The time between two reports of a problem. A namenode keeps one for 15 seconds.
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// The maximum number of volumes whose records are applied concurrently.
 const CONCURRENT_VOLUMES: usize = 16;
 
@@ -78,8 +80,25 @@ impl VolumeSpec {
 pub struct ControllerService {
     store: VolumeStore,
     pending: PendingOperations,
-    /// The default replication with which the records were applied at startup; `None` if any of them failed.
-    applied_at_start: Option<u8>,
+    applied_at_start: AppliedRecords,
+}
+
+/// The result of applying the records of the volumes.
+#[derive(Debug, Clone, Default)]
+struct AppliedRecords {
+    /// The default replication with which that was done.
+    replication: Option<u8>,
+    failures: Vec<(ResourceId, Status)>,
+}
+
+impl AppliedRecords {
+    /// Describes the failures, apart from volumes that were only busy.
+    fn problem(&self) -> Option<String> {
+        let mut failures = self.failures.iter().filter(|(_, status)| status.code() != tonic::Code::Aborted);
+        let (id, status) = failures.next()?;
+        let volumes = types::count(1 + failures.count() as u64, "volume", "volumes");
+        Some(format!("it cannot apply the settings of {volumes}, such as {id}: {}", status.message()))
+    }
 }
 
 impl ControllerService {
@@ -87,41 +106,48 @@ impl ControllerService {
     #[boxed]
     pub async fn open(client: Client, root: Path) -> Result<Self, Status> {
         let store = VolumeStore::open(client, root).await?;
-        let service = Self { store, pending: PendingOperations::default(), applied_at_start: None };
-        Ok(Self { applied_at_start: service.apply_records(None).await?, ..service })
+        let service =
+            Self { store, pending: PendingOperations::default(), applied_at_start: AppliedRecords::default() };
+        Ok(Self { applied_at_start: service.apply_records(&service.applied_at_start).await?, ..service })
     }
 
-    /// Reapplies all records whenever the default replication changes, and retries after failures. Never returns.
+    /// Reapplies all records whenever the default replication changes. It retries and reports those that fail. Never returns.
     pub(crate) async fn maintain(self) {
-        let mut applied = self.applied_at_start;
+        let mut applied = self.applied_at_start.clone();
         loop {
-            tokio::time::sleep(REPLICATION_POLL).await;
-            match self.apply_records(applied).await {
-                Ok(replication) => applied = replication,
+            for _ in 0..REPLICATION_POLL.as_secs() / REPORT_INTERVAL.as_secs() {
+                if let Some(problem) = applied.problem() {
+                    self.store.report_problem(&problem).await;
+                }
+                tokio::time::sleep(REPORT_INTERVAL).await;
+            }
+            match self.apply_records(&applied).await {
+                Ok(result) => applied = result,
                 Err(status) => warn!(error = status.message(), "cannot check the volumes"),
             }
         }
     }
 
-    /// Applies all records, unless the default replication is `applied`. Returns that replication if no volume has failed.
+    /// Applies all records if the default replication has changed, and otherwise those that have failed.
     #[boxed]
-    async fn apply_records(&self, applied: Option<u8>) -> Result<Option<u8>, Status> {
+    async fn apply_records(&self, earlier: &AppliedRecords) -> Result<AppliedRecords, Status> {
         let replication = self.store.default_replication().await?;
-        if applied == Some(replication) {
-            return Ok(applied);
-        }
+        let volumes = if earlier.replication == Some(replication) {
+            earlier.failures.iter().map(|(id, _)| id.clone()).collect()
+        } else {
+            self.store.volumes().await?
+        };
         let apply = |id: ResourceId| async move {
             let result = match self.lock_volume(&id) {
                 Ok(_lock) => self.store.apply_record(&id, replication).await,
                 Err(busy) => Err(busy),
             };
-            result
-                .inspect_err(|status| warn!(volume = %id, error = status.message(), "cannot apply the record"))
-                .is_ok()
+            let status = result.err()?;
+            warn!(volume = %id, error = status.message(), "cannot apply the record");
+            Some((id, status))
         };
-        let results = stream::iter(self.store.volumes().await?).map(apply).buffer_unordered(CONCURRENT_VOLUMES);
-        let results: Vec<bool> = results.collect().await;
-        Ok((!results.contains(&false)).then_some(replication))
+        let results: Vec<_> = stream::iter(volumes).map(apply).buffered(CONCURRENT_VOLUMES).collect().await;
+        Ok(AppliedRecords { replication: Some(replication), failures: results.into_iter().flatten().collect() })
     }
 
     /// Completes a change even if the caller stops waiting. A large clone would otherwise start again with every retry.

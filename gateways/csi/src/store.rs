@@ -160,6 +160,15 @@ impl VolumeStore {
         Ok(())
     }
 
+    /// Shows a problem of the controller in `status` and `doctor`.
+    pub(crate) async fn report_problem(&self, problem: &str) {
+        let name = format!("the CSI controller of {}", self.root);
+        let remedy = "correct the record of that volume, or create the class or key that it names";
+        if let Err(error) = self.client.admin().report_gateway_with_remedy(&name, Some(problem), Some(remedy)).await {
+            tracing::debug!(%error, "cannot report the problem");
+        }
+    }
+
     async fn apply_key(&self, directory: &Path, parameters: &VolumeParameters) -> Result<(), Status> {
         let Some(key) = &parameters.key else { return Ok(()) };
         self.client.set_directory_key(directory, Some(key)).await.map_err(|error| parameter_error("key", error))
