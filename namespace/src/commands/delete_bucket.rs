@@ -37,7 +37,10 @@ impl Operation for DeleteBucket {
             return Err(Error::NotEmpty { place: format!("bucket {name}") }.into());
         }
         end_versioning(txn, bucket.inode)?;
-        tree::detach(txn, &place, &slot, &row, true)?;
+        // The root outlives its bucket. This needs no level: an older member would remove its root, and stop for good.
+        if !slot.is_root() {
+            tree::detach(txn, &place, &slot, &row, true)?;
+        }
         if txn.rows.get(&key::lifecycle(name))?.is_some() {
             txn.remove(key::lifecycle(name));
         }

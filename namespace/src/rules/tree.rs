@@ -224,6 +224,9 @@ pub(crate) fn detach(
     row: &InodeRow,
     recursive: bool,
 ) -> Outcome<()> {
+    if slot.is_root() {
+        return Err(Error::RootFixed.into());
+    }
     let delta = match &row.body {
         InodeBody::File(_) | InodeBody::Symlink(_) | InodeBody::Special(_) => names::unlink(txn, slot, row)?,
         InodeBody::Directory => {
