@@ -29,3 +29,4 @@ pub(crate) mod tagging;
 mod transitions;
 pub(crate) mod version;
 pub(crate) mod xml;
+mod xml_check;

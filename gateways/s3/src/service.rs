@@ -142,6 +142,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutPublicAccessBlockInput>,
     ) -> S3Result<S3Response<PutPublicAccessBlockOutput>> {
+        let request = raw_document::with_cdata(request)?;
         settings::put_block(&caller_of(&request)?, &self.buckets, &request.input).await?;
         Ok(S3Response::new(PutPublicAccessBlockOutput {}))
     }
@@ -166,6 +167,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutBucketCorsInput>,
     ) -> S3Result<S3Response<PutBucketCorsOutput>> {
+        let request = raw_document::with_cdata(request)?;
         settings::put_cors(&caller_of(&request)?, &self.buckets, request.input).await?;
         Ok(S3Response::new(PutBucketCorsOutput {}))
     }
@@ -222,6 +224,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<DeleteObjectsInput>,
     ) -> S3Result<S3Response<DeleteObjectsOutput>> {
+        let request = raw_document::with_cdata(request)?;
         delete::check_digest(&request.headers)?;
         let access = pending_access_of(&request)?.clone();
         xml::build_response(&delete::objects(&access, request.input).await?, DeleteObjectsOutput::default())
@@ -272,6 +275,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<CompleteMultipartUploadInput>,
     ) -> S3Result<S3Response<CompleteMultipartUploadOutput>> {
+        let request = raw_document::with_cdata(request)?;
         let output = complete::complete(&caller_of(&request)?, request.input).await?;
         let header_output = CompleteMultipartUploadOutput {
             version_id: output.version_id.clone(),
@@ -329,6 +333,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutObjectTaggingInput>,
     ) -> S3Result<S3Response<PutObjectTaggingOutput>> {
+        let request = raw_document::with_cdata(request)?;
         let name = requested_object!(request.input)?;
         let tag_set = &request.input.tagging.tag_set;
         let version_id = tags::set_for_object(&caller_of(&request)?, name, tag_set).await?;
@@ -355,6 +360,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutBucketTaggingInput>,
     ) -> S3Result<S3Response<PutBucketTaggingOutput>> {
+        let request = raw_document::with_cdata(request)?;
         tags::set_for_bucket(&caller_of(&request)?, &request.input.bucket, &request.input.tagging.tag_set).await?;
         Ok(S3Response::new(PutBucketTaggingOutput {}))
     }
@@ -378,6 +384,7 @@ impl S3 for OperationContext {
     }
 
     async fn put_bucket_acl(&self, request: S3Request<PutBucketAclInput>) -> S3Result<S3Response<PutBucketAclOutput>> {
+        let request = raw_document::with_cdata(request)?;
         let input = &request.input;
         let requested_acl = (acl_headers!(input), input.access_control_policy.as_ref());
         acl::put_for_bucket(&caller_of(&request)?, &self.buckets, &input.bucket, requested_acl).await?;
@@ -385,6 +392,7 @@ impl S3 for OperationContext {
     }
 
     async fn put_object_acl(&self, request: S3Request<PutObjectAclInput>) -> S3Result<S3Response<PutObjectAclOutput>> {
+        let request = raw_document::with_cdata(request)?;
         let input = &request.input;
         let requested_acl = (acl_headers!(input), input.access_control_policy.as_ref());
         acl::put_for_object(&caller_of(&request)?, requested_object!(input)?, requested_acl).await?;
@@ -408,6 +416,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutBucketOwnershipControlsInput>,
     ) -> S3Result<S3Response<PutBucketOwnershipControlsOutput>> {
+        let request = raw_document::with_cdata(request)?;
         ownership::put(&caller_of(&request)?, &self.buckets, &request.input).await?;
         Ok(S3Response::new(PutBucketOwnershipControlsOutput {}))
     }
@@ -465,6 +474,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutBucketRequestPaymentInput>,
     ) -> S3Result<S3Response<PutBucketRequestPaymentOutput>> {
+        let request = raw_document::with_cdata(request)?;
         defaults::check_payer(&request.input.request_payment_configuration.payer)?;
         defaults::check(&caller_of(&request)?, &request.input.bucket).await?;
         Ok(S3Response::new(PutBucketRequestPaymentOutput {}))
@@ -489,6 +499,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutBucketNotificationConfigurationInput>,
     ) -> S3Result<S3Response<PutBucketNotificationConfigurationOutput>> {
+        let request = raw_document::with_cdata(request)?;
         notification::put(&caller_of(&request)?, request.input, &raw_document::bytes(&request.extensions)).await?;
         self.rules_changed.notify_one();
         Ok(S3Response::new(PutBucketNotificationConfigurationOutput {}))
@@ -537,6 +548,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutBucketEncryptionInput>,
     ) -> S3Result<S3Response<PutBucketEncryptionOutput>> {
+        let request = raw_document::with_cdata(request)?;
         bucket_encryption::put(&caller_of(&request)?, &request.input).await?;
         Ok(S3Response::new(PutBucketEncryptionOutput {}))
     }
@@ -552,6 +564,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutBucketVersioningInput>,
     ) -> S3Result<S3Response<PutBucketVersioningOutput>> {
+        let request = raw_document::with_cdata(request)?;
         versioning::put(&caller_of(&request)?, &request.input).await.map(S3Response::new)
     }
 
@@ -559,6 +572,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutBucketLifecycleConfigurationInput>,
     ) -> S3Result<S3Response<PutBucketLifecycleConfigurationOutput>> {
+        let request = raw_document::with_cdata(request)?;
         lifecycle::put(&caller_of(&request)?, &request.input).await.map(S3Response::new)
     }
 
@@ -566,6 +580,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutObjectLockConfigurationInput>,
     ) -> S3Result<S3Response<PutObjectLockConfigurationOutput>> {
+        let request = raw_document::with_cdata(request)?;
         lock::put_configuration(&caller_of(&request)?, &request.input).await.map(S3Response::new)
     }
 
@@ -587,6 +602,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutObjectRetentionInput>,
     ) -> S3Result<S3Response<PutObjectRetentionOutput>> {
+        let request = raw_document::with_cdata(request)?;
         event_hold::refuse(event_hold::is_in_document(&request.extensions))?;
         lock::put_retention(&caller_of(&request)?, &request.input).await.map(S3Response::new)
     }
@@ -595,6 +611,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutObjectLegalHoldInput>,
     ) -> S3Result<S3Response<PutObjectLegalHoldOutput>> {
+        let request = raw_document::with_cdata(request)?;
         lock::put_legal_hold(&caller_of(&request)?, &request.input).await.map(S3Response::new)
     }
 }

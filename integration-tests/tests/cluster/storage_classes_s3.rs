@@ -173,3 +173,23 @@ async fn lifecycle_transitions_current_and_noncurrent_versions() -> Result<()> {
         .await?;
     cluster.finish(&[]).await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn handwritten_rule_is_read_as_written_or_refused() -> Result<()> {
+    let (cluster, s3) = S3Session::start(137).await?;
+    let rule = |filter: &str, days: &str| {
+        let rule = format!(
+            "<ID>a</ID><Status>Enabled</Status><Filter>{filter}</Filter><Expiration><Days>{days}</Days></Expiration>"
+        );
+        format!("<LifecycleConfiguration><Rule>{rule}</Rule></LifecycleConfiguration>").into_bytes()
+    };
+    s3.send_ok("PUT /rules", &[], b"").await?;
+    s3.send_ok("PUT /rules?lifecycle=", &[], &rule("<Prefix><![CDATA[a&b/]]></Prefix>", "1095")).await?;
+    for (document, element) in [(rule("tmp/", "1"), "Filter"), (rule("", "1,095"), "Days")] {
+        let refusal = s3.send("PUT /rules?lifecycle=", &[], &document).await?.text();
+        ensure!(refusal.contains("MalformedXML") && refusal.contains(element), "{refusal}");
+    }
+    let stored = s3.send_ok("GET /rules?lifecycle=", &[], b"").await?.text();
+    ensure!(elements(&stored, "Prefix") == ["a&amp;b/"] && elements(&stored, "Days") == ["1095"], "{stored}");
+    cluster.finish(&[]).await
+}

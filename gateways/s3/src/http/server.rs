@@ -25,7 +25,7 @@ use crate::http::drain::{self, DrainableBody};
 use crate::http::exchange::{RequestRecorder, RequestTracker, TrackedBody};
 use crate::http::preflight::CorsHandler;
 use crate::http::sts;
-use crate::protocol::document::{self, DigestErrorSlot, VerifiedBody};
+use crate::protocol::document::{self, DocumentErrorSlot, VerifiedBody};
 use crate::protocol::failure::{self, respond};
 use crate::protocol::form;
 use crate::protocol::presented_token::PresentedToken;
@@ -207,10 +207,10 @@ impl S3Server {
         let is_head = head.method == Method::HEAD;
         let boundary = form::boundary(&head.method, &head.headers);
         let is_form = boundary.is_some();
-        let digest_error = DigestErrorSlot::default();
+        let document_error = DocumentErrorSlot::default();
         let body = match (expected_digests, boundary) {
             (Some(expected_digests), _) => {
-                Body::http_body_unsync(VerifiedBody::new(body, expected_digests, digest_error.clone()))
+                Body::http_body_unsync(VerifiedBody::new(body, expected_digests, document_error.clone()))
             }
             (None, None) => Body::http_body_unsync(body),
             (None, Some(boundary)) => match form::peek_fields(&boundary, body).await {
@@ -224,7 +224,7 @@ impl S3Server {
                 Err(error) => return Ok(respond(error)),
             },
         };
-        let body = raw_document::capture(&mut head, body);
+        let body = raw_document::capture(&mut head, body, document_error.clone());
         let mut response = self.service.call(Request::from_parts(head, body)).await?;
         // `s3s` reports its size limit as an internal error, which clients would retry.
         if is_too_long && response.status() == StatusCode::INTERNAL_SERVER_ERROR {
@@ -239,7 +239,7 @@ impl S3Server {
         if is_head && response.status() == StatusCode::OK && response.headers().contains_key(CONTENT_RANGE) {
             *response.status_mut() = StatusCode::PARTIAL_CONTENT;
         }
-        Ok(digest_error.take().map_or(response, respond))
+        Ok(document_error.take().map_or(response, respond))
     }
 }
 

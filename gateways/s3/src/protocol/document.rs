@@ -49,12 +49,23 @@ pub(crate) fn has_digest(headers: &HeaderMap) -> bool {
 /// Returns the declared digests of a request, or `None` unless its body is an unchunked document with a digest.
 pub(crate) fn expected(method: &Method, query: Option<&str>, headers: &HeaderMap) -> S3Result<Option<ExpectedDigests>> {
     let is_document = matches!(*method, Method::PUT | Method::POST) && has_parameter(query, &DOCUMENT_SUBRESOURCES);
-    let is_chunked =
-        headers.get("x-amz-content-sha256").is_some_and(|value| value.as_bytes().starts_with(b"STREAMING-"));
-    if is_document && !is_chunked && has_digest(headers) {
+    if is_document && !is_chunked(headers) && has_digest(headers) {
         ExpectedDigests::from_headers(headers).map(Some)
     } else {
         Ok(None)
+    }
+}
+
+pub(super) fn is_chunked(headers: &HeaderMap) -> bool {
+    headers.get("x-amz-content-sha256").is_some_and(|value| value.as_bytes().starts_with(b"STREAMING-"))
+}
+
+/// Returns whether the body of a request is XML. That of a new bucket is left out, because only the host name tells it from an object.
+pub(super) fn is_xml(method: &Method, query: Option<&str>) -> bool {
+    match *method {
+        Method::PUT => has_parameter(query, &DOCUMENT_SUBRESOURCES) && !has_parameter(query, &["policy", "delete"]),
+        Method::POST => has_parameter(query, &["delete", "uploadId"]),
+        _ => false,
     }
 }
 
@@ -70,11 +81,15 @@ fn has_parameter(query: Option<&str>, names: &[&str]) -> bool {
     query.unwrap_or_default().split('&').any(|pair| names.contains(&pair.split('=').next().unwrap_or_default()))
 }
 
-/// Passes a digest mismatch from a [`VerifiedBody`] to the server, bypassing `s3s`.
+/// Passes the refusal of a document from its body to the server, bypassing `s3s`.
 #[derive(Clone, Default)]
-pub(crate) struct DigestErrorSlot(Arc<Mutex<Option<S3Error>>>);
+pub(crate) struct DocumentErrorSlot(Arc<Mutex<Option<S3Error>>>);
 
-impl DigestErrorSlot {
+impl DocumentErrorSlot {
+    pub(super) fn put(&self, error: S3Error) {
+        *self.0.lock() = Some(error);
+    }
+
     pub(crate) fn take(&self) -> Option<S3Error> {
         self.0.lock().take()
     }
@@ -84,7 +99,7 @@ impl DigestErrorSlot {
 pub(crate) struct VerifiedBody<B> {
     body: B,
     digests: Option<(ExpectedDigests, DigestState)>,
-    error_slot: DigestErrorSlot,
+    error_slot: DocumentErrorSlot,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -92,7 +107,7 @@ pub(crate) struct VerifiedBody<B> {
 struct DigestMismatch;
 
 impl<B> VerifiedBody<B> {
-    pub(crate) fn new(body: B, expected: ExpectedDigests, error_slot: DigestErrorSlot) -> Self {
+    pub(crate) fn new(body: B, expected: ExpectedDigests, error_slot: DocumentErrorSlot) -> Self {
         let digests = DigestState::new(expected.selection(false));
         Self { body, digests: Some((expected, digests)), error_slot }
     }
@@ -123,7 +138,7 @@ where
                 match expected.check(&digests.finish(), None) {
                     Ok(()) => Poll::Ready(None),
                     Err(error) => {
-                        *this.error_slot.0.lock() = Some(error);
+                        this.error_slot.put(error);
                         Poll::Ready(Some(Err(DigestMismatch.into())))
                     }
                 }
@@ -157,7 +172,7 @@ mod tests {
             .collect();
         let expected =
             expected(&Method::POST, Some("delete="), &headers).expect("valid").expect("a digest is declared");
-        let error_slot = DigestErrorSlot::default();
+        let error_slot = DocumentErrorSlot::default();
         let document = VerifiedBody::new(Full::new(Bytes::from_static(b"<Delete/>")), expected, error_slot.clone());
         let is_ok = document.collect().await.is_ok();
         (is_ok, error_slot.take().map(|error| error.code().clone()))
