@@ -115,10 +115,8 @@ fn authorities(ca_file: Option<&Path>) -> Result<TrustedAuthorities, String> {
         let missing = "this machine has no certificate authorities; install ca-certificates, or set ca_file";
         return if roots.is_empty() { Err(missing.to_owned()) } else { Ok(roots) };
     };
-    let invalid = |reason: String| format!("ca_file {}: {reason}", path.display());
-    let bytes = std::fs::read(path).map_err(|error| invalid(types::text::io_reason(&error)))?;
-    let text = types::text::decode(&bytes).map_err(|error| invalid(error.to_string()))?;
-    TrustedAuthorities::from_pem(&text).map_err(|error| invalid(error.to_string()))
+    TrustedAuthorities::from_pem(&tls_trust::read_authorities(path)?)
+        .map_err(|error| format!("ca_file {}: {error}", path.display()))
 }
 
 #[cfg(test)]

@@ -18,4 +18,5 @@ pub use error::TargetError;
 pub use kafka::{KafkaLogin, KafkaSettings, SaslMechanism};
 pub use settings::TargetSettings;
 pub use sink::{EventRecord, TargetSender};
+pub use tls_trust::read_authorities;
 pub use webhook::{MAX_BATCH, WebhookSettings, generate_signing_secret};

@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
 use rustls::{RootCertStore, ServerConfig};
 use serde::{Deserialize, Serialize};
+use tls_trust::{PemError, PemFile};
 use x509_cert::Certificate;
 use x509_cert::der::{Decode as _, Encode as _};
 
@@ -63,7 +63,7 @@ impl TlsSettings {
         let verifier = match client_authorities {
             Some(path) => {
                 let mut roots = RootCertStore::empty();
-                roots.add_parsable_certificates(read_pem_sections::<CertificateDer<'static>>(path)?);
+                roots.add_parsable_certificates(read_pem(path, PemFile::certificates)?);
                 let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider));
                 verifier.build().map_err(|_| file_error(path, "holds no certificate of an authority"))?
             }
@@ -95,11 +95,11 @@ impl TlsSettings {
     }
 
     pub(crate) fn load(&self) -> Result<LoadedCertificate, TlsError> {
-        let chain = read_pem_sections::<CertificateDer<'static>>(&self.certificate)?;
+        let chain = read_pem(&self.certificate, PemFile::certificates)?;
         if chain.is_empty() {
             return Err(file_error(&self.certificate, "holds no certificate; is it the key?"));
         }
-        let keys = read_pem_sections::<PrivateKeyDer<'static>>(&self.key)?;
+        let keys = read_pem(&self.key, PemFile::private_keys)?;
         if keys.is_empty() {
             return Err(file_error(&self.key, "holds no private key; is it the certificate?"));
         }
@@ -111,10 +111,16 @@ impl TlsSettings {
         // Either file may contain extra entries, so search for a matching pair.
         let mut key_error = None;
         for key in keys {
+            let lacks_point = lacks_public_point(&key);
             let key = match provider.key_provider.load_private_key(key) {
                 Ok(key) => key,
+                Err(_) if lacks_point => {
+                    key_error =
+                        Some("it lacks its public part; add that with: openssl ec -in FILE -out NEW".to_owned());
+                    continue;
+                }
                 Err(error) => {
-                    key_error = Some(error);
+                    key_error = Some(format!("{error}; {SUPPORTED_KEYS}"));
                     continue;
                 }
             };
@@ -130,7 +136,7 @@ impl TlsSettings {
         }
         let cause = key_error.map_or_else(
             || format!("is not the key of a certificate in {}", self.certificate.display()),
-            |error| format!("has a key that cannot be used: {error}; {SUPPORTED_KEYS}"),
+            |error| format!("has a key that cannot be used: {error}"),
         );
         Err(file_error(&self.key, cause))
     }
@@ -190,27 +196,19 @@ fn file_error(path: &Path, problem: impl ToString) -> TlsError {
     TlsError { path: path.to_owned(), problem: problem.to_string() }
 }
 
-/// Returns all sections of one type in a PEM file.
-fn read_pem_sections<T: PemObject>(path: &Path) -> Result<Vec<T>, TlsError> {
-    let bytes = std::fs::read(path).map_err(|error| file_error(path, error))?;
-    // Names and comments between the sections may be in any encoding.
-    let text = types::text::decode(&bytes).map_or(bytes, String::into_bytes);
-    let contains = |part: &[u8]| text.windows(part.len()).any(|window| window == part);
-    if !contains(b"-----BEGIN ") {
-        return Err(file_error(path, "is not a PEM file, which has lines with -----BEGIN"));
-    }
-    match T::pem_slice_iter(&text).collect::<Result<Vec<T>, _>>() {
-        Ok(items) if !items.is_empty() => Ok(items),
-        // Legacy encrypted keys have a header line inside the section, which fails as base64.
-        Ok(_) | Err(_) if contains(b"ENCRYPTED") => {
-            Err(file_error(path, "has a passphrase; remove it with: openssl pkey -in FILE -out NEW"))
-        }
-        Ok(items) => Ok(items),
-        Err(pem::Error::MissingSectionEnd { .. }) => {
-            Err(file_error(path, "is truncated: its last section has no END line"))
-        }
-        Err(error) => Err(file_error(path, format!("is damaged: {error}"))),
-    }
+/// Returns the sections of one kind in a PEM file.
+fn read_pem<T>(path: &Path, select: impl FnOnce(&PemFile) -> Result<T, PemError>) -> Result<T, TlsError> {
+    let bytes = tls_trust::read_file(path).map_err(|error| file_error(path, error))?;
+    PemFile::parse(&bytes).and_then(|file| select(&file)).map_err(|error| file_error(path, error))
+}
+
+/// Returns whether a key on P-256 or P-384 is too short to contain its public point, as those from Java's `keytool` are.
+fn lacks_public_point(key: &PrivateKeyDer<'_>) -> bool {
+    const EC_PUBLIC_KEY: &[u8] = b"\x2a\x86\x48\xce\x3d\x02\x01";
+    const MAX_LENGTH: usize = 90;
+    let der = key.secret_der();
+    let is_ec = matches!(key, PrivateKeyDer::Sec1(_)) || der.windows(EC_PUBLIC_KEY.len()).any(|id| id == EC_PUBLIC_KEY);
+    is_ec && der.len() <= MAX_LENGTH
 }
 
 #[cfg(test)]

@@ -60,9 +60,7 @@ impl VaultMasterKey {
             *path = path.trim_matches('/').to_owned();
         }
         let transport = match &settings.ca_file {
-            Some(path) => std::fs::read_to_string(path)
-                .map_err(|error| error.to_string())
-                .and_then(|pem| Transport::new(&settings.address, Some(&pem)))
+            Some(path) => Transport::new(&settings.address, Some(&tls_trust::read_authorities(path)?))
                 .map_err(|error| format!("ca_file {}: {error}", path.display()))?,
             None => Transport::new(&settings.address, None)?,
         };

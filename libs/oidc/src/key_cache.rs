@@ -117,7 +117,7 @@ async fn read_keys(path: PathBuf) -> Result<KeySet, String> {
 }
 
 /// Reads a file of at most [`MAX_DOCUMENT`] bytes.
-pub(crate) fn read_file(path: &Path) -> Result<Vec<u8>, String> {
+fn read_file(path: &Path) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
     let read = File::open(path).and_then(|file| file.take(MAX_DOCUMENT as u64 + 1).read_to_end(&mut bytes));
     if read.map_err(|error| error.to_string())? > MAX_DOCUMENT {

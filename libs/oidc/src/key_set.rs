@@ -31,10 +31,10 @@ struct Document {
 impl KeySet {
     /// Parses a key set. Keys of other types and for other uses are skipped, because providers list them too.
     pub(crate) fn parse(bytes: &[u8]) -> Result<Self, String> {
-        let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
+        let text = types::text::decode(bytes).unwrap_or_default();
         // The error of the parser could quote a file that was configured by mistake.
         let document: Document =
-            serde_json::from_slice(bytes).map_err(|_| "not a key set: expected JSON with a list \"keys\"")?;
+            serde_json::from_str(&text).map_err(|_| "not a key set: expected JSON with a list \"keys\"")?;
         let keys: Vec<_> = document.keys.into_iter().filter_map(PublicKey::parse).collect();
         if keys.len() > MAX_KEYS {
             return Err(format!("the key set has {} keys; the limit is {MAX_KEYS}", keys.len()));

@@ -1,6 +1,5 @@
 //! Verifies tokens against the configured providers.
 
-use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
 use nonpoison::Mutex;
@@ -9,10 +8,10 @@ use regex_lite::Regex;
 use crate::claims::{Claims, VerifiedToken};
 use crate::error::VerifyError;
 use crate::flow::ProviderEndpoint;
-use crate::key_cache::{self, KeyCache, KeySource};
+use crate::key_cache::{KeyCache, KeySource};
 use crate::settings::ProviderSettings;
 use crate::token::UnverifiedToken;
-use crate::transport::{self, Transport};
+use crate::transport::Transport;
 
 /// The time for which a token from the future counts as evidence of a wrong clock.
 const CLOCK_EVIDENCE_LIFETIME: Duration = Duration::from_secs(600);
@@ -97,7 +96,7 @@ impl Providers {
 
 impl Provider {
     fn new(settings: &ProviderSettings) -> Result<Self, String> {
-        let ca_pem = settings.ca_file.as_deref().map(read_authorities).transpose()?;
+        let ca_pem = settings.ca_file.as_deref().map(tls_trust::read_authorities).transpose()?;
         let source = match &settings.jwks_file {
             Some(path) => KeySource::File(path.clone()),
             None => {
@@ -154,10 +153,4 @@ impl Provider {
             ca_pem: self.ca_pem.clone(),
         }
     }
-}
-
-fn read_authorities(path: &Path) -> Result<String, String> {
-    key_cache::read_file(path)
-        .and_then(|bytes| transport::extract_certificates(&String::from_utf8_lossy(&bytes)))
-        .map_err(|error| format!("ca_file {}: {error}", path.display()))
 }

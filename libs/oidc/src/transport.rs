@@ -4,8 +4,6 @@ use std::error::Error;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::header::{ACCEPT, USER_AGENT};
@@ -135,18 +133,4 @@ pub fn parse_url(text: &str, issuer: &str) -> Result<Url, String> {
         "http" if is_loopback && issuer.starts_with("http:") => Ok(url),
         _ => Err("must begin with https://; http:// is accepted only for an issuer on a loopback address".to_owned()),
     }
-}
-
-/// Returns only the certificates of a PEM file. Clients receive the result, and the file may also have a private key.
-pub(crate) fn extract_certificates(pem: &str) -> Result<String, String> {
-    let mut text = String::new();
-    for certificate in tls_trust::parse_certificates(pem).map_err(|error| error.to_string())? {
-        text.push_str("-----BEGIN CERTIFICATE-----\n");
-        for line in certificate.chunks(48) {
-            STANDARD.encode_string(line, &mut text);
-            text.push('\n');
-        }
-        text.push_str("-----END CERTIFICATE-----\n");
-    }
-    Ok(text)
 }

@@ -1,19 +1,30 @@
 //! The certificate authorities that connections to outside services trust: identity providers, LDAP, Vault, webhooks and Kafka.
+//! It also has the reader for all certificates and their keys.
+
+mod pem;
 
 use std::error::Error;
+use std::fs::File;
+use std::io::Read as _;
+use std::path::Path;
 use std::sync::Arc;
 
 use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
+use types::text::io_reason;
+
+pub use pem::{PemError, PemFile};
+
+/// The size of the largest file that is read. The authorities of a system take less than 1 MiB.
+const MAX_FILE_BYTES: u64 = 16 << 20;
 
 /// The reason why a text is not a list of authorities.
 #[derive(Debug, thiserror::Error)]
 pub enum AuthorityError {
     #[error("expected certificates in PEM, but found no certificate")]
     Empty,
-    #[error("expected certificates in PEM, but a section is incomplete or damaged")]
-    Malformed,
+    #[error("expected certificates in PEM, but the file {0}")]
+    Malformed(#[from] PemError),
     #[error("a certificate is not valid: {0}")]
     Invalid(rustls::Error),
 }
@@ -38,7 +49,7 @@ impl TrustedAuthorities {
     /// Returns the authorities in a text, which must all be valid.
     pub fn from_pem(pem: &str) -> Result<Self, AuthorityError> {
         let mut roots = RootCertStore::empty();
-        for certificate in parse_certificates(pem)? {
+        for certificate in parse_certificates(pem.as_bytes())? {
             roots.add(certificate).map_err(AuthorityError::Invalid)?;
         }
         Ok(Self(roots))
@@ -58,15 +69,34 @@ impl TrustedAuthorities {
     }
 }
 
-/// Returns the certificates in a text, which must have at least one. Private keys and comments are skipped.
-pub fn parse_certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, AuthorityError> {
-    // Concatenated files can each begin with a byte order mark, which would hide the certificate after it.
-    let pem = pem.replace('\u{feff}', "");
-    match CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>() {
-        Ok(certificates) if certificates.is_empty() => Err(AuthorityError::Empty),
-        Ok(certificates) => Ok(certificates),
-        Err(_) => Err(AuthorityError::Malformed),
+/// Returns the certificates in a file, which must have at least one. Private keys and comments are skipped.
+fn parse_certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, AuthorityError> {
+    let certificates = match PemFile::parse(pem) {
+        Err(PemError::NotPem) => Vec::new(),
+        file => file?.certificates()?,
+    };
+    if certificates.is_empty() { Err(AuthorityError::Empty) } else { Ok(certificates) }
+}
+
+/// Reads a file of certificates or keys. An error does not name the file.
+pub fn read_file(path: &Path) -> Result<Vec<u8>, String> {
+    if path.as_os_str().is_empty() {
+        return Err("the path is empty".to_owned());
     }
+    let mut bytes = Vec::new();
+    let size = File::open(path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes));
+    if size.map_err(|error| io_reason(&error))? as u64 > MAX_FILE_BYTES {
+        return Err(format!("the file exceeds {} MiB", MAX_FILE_BYTES >> 20));
+    }
+    Ok(bytes)
+}
+
+/// Reads a `ca_file`, and returns only its certificates, as plain PEM. The file may also have a private key.
+pub fn read_authorities(path: &Path) -> Result<String, String> {
+    let certificates = read_file(path).and_then(|bytes| parse_certificates(&bytes).map_err(|error| error.to_string()));
+    certificates
+        .map(|certificates| pem::encode(&certificates))
+        .map_err(|error| format!("ca_file {}: {error}", path.display()))
 }
 
 /// Returns the root cause of a failed connection, followed by `remedy` if the server's authority is not trusted.
@@ -104,7 +134,7 @@ mod tests {
         let (valid, key) = certificate_and_key();
         let error = |pem: &str| TrustedAuthorities::from_pem(pem).expect_err("not a bundle");
         assert!(matches!(error(&key), AuthorityError::Empty));
-        assert!(matches!(error(&format!("{valid}{}", &valid[..100])), AuthorityError::Malformed));
+        assert!(matches!(error(&format!("{valid}{}", &valid[..100])), AuthorityError::Malformed(_)));
         assert!(matches!(error(&(valid + &key.replace("PRIVATE KEY", "CERTIFICATE"))), AuthorityError::Invalid(_)));
     }
 }

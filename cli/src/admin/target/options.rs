@@ -64,7 +64,7 @@ impl TargetOptions {
         self,
         default_secret: impl FnOnce() -> TargetCredential,
     ) -> Result<TargetSettings, CliError> {
-        let authorities = self.ca_file.as_deref().map(read_text).transpose()?;
+        let authorities = self.ca_file.as_deref().map(read_authorities).transpose()?;
         if let Some(url) = self.webhook {
             return Ok(TargetSettings::Webhook(WebhookSettings {
                 url: TargetCredential(url),
@@ -96,6 +96,15 @@ impl TargetOptions {
     }
 }
 
+fn read_authorities(path: &Path) -> Result<String, CliError> {
+    let pem = event_targets::read_authorities(path).map_err(CliError::Usage)?;
+    if pem.len() as u64 > MAX_FILE_BYTES { Err(too_large(path)) } else { Ok(pem) }
+}
+
+fn too_large(path: &Path) -> CliError {
+    CliError::Usage(format!("{}: exceeds {MAX_FILE_BYTES} bytes; keep only what this target needs", path.display()))
+}
+
 fn read_credential(path: &Path) -> Result<TargetCredential, CliError> {
     let text = read_text(path)?;
     let line = text.trim();
@@ -110,7 +119,7 @@ fn read_text(path: &Path) -> Result<String, CliError> {
     let mut bytes = Vec::new();
     let length = File::open(path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes));
     if length.map_err(|error| failure(reason(&error)))? as u64 > MAX_FILE_BYTES {
-        return Err(failure(format!("exceeds {MAX_FILE_BYTES} bytes; keep only what this target needs")));
+        return Err(too_large(path));
     }
     types::text::decode(&bytes).map_err(|error| failure(error.to_string()))
 }
