@@ -35,7 +35,7 @@ impl CredentialsSection {
     /// Resolves relative paths against `base`, the directory of the file.
     pub fn resolve_paths(&mut self, base: &Path) {
         for path in [&mut self.key_file, &mut self.old_key_file, &mut self.token_file].into_iter().flatten() {
-            *path = base.join(&*path);
+            *path = types::text::resolve_file(base, path);
         }
     }
 

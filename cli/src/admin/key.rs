@@ -215,9 +215,11 @@ fn print(rows: &[AccessKeyJson], out: &mut CommandOutput) -> Result<(), CliError
 fn read_secret() -> Result<String, CliError> {
     /// The maximum length of an imported secret.
     const MAX_SECRET_BYTES: u64 = 512;
-    let mut secret = String::new();
-    let read_result = std::io::stdin().take(MAX_SECRET_BYTES + 1).read_to_string(&mut secret);
+    let mut bytes = Vec::new();
+    // UTF-16 takes twice as much, and the rest is for its mark and a line end.
+    let read_result = std::io::stdin().take(4 * MAX_SECRET_BYTES).read_to_end(&mut bytes);
     read_result.map_err(|error| CliError::Failed(format!("standard input: {}", crate::base::exit::reason(&error))))?;
+    let secret = types::text::decode(&bytes).map_err(|error| CliError::Usage(format!("standard input: {error}")))?;
     let secret = secret.trim_end_matches(['\n', '\r']);
     match secret.len() {
         1..=512 => Ok(secret.to_owned()),

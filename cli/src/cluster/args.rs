@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
+use clap::builder::TypedValueParser as _;
 use client::{Admin, Client, Login, LoginError, ReadFrom};
 use client_config::{ClientIdentity, parse_read_from, select_file, select_namenodes};
 use tls::Credentials;
@@ -22,6 +23,8 @@ pub(crate) struct ClusterArgs {
     cluster: Option<String>,
     /// Client configuration file; by default client.toml in ~/.config/ashlar, /etc/ashlar or /var/lib/ashlar
     #[arg(long, value_name = "FILE", env = "ASHLAR_CONFIG", hide_env_values = true, global = true)]
+    // The parser for paths would refuse an empty variable, which counts as unset.
+    #[arg(value_parser = clap::builder::OsStringValueParser::new().map(PathBuf::from))]
     config: Option<PathBuf>,
     /// Namenodes that answer queries: the leader, or any; the results are the same
     #[arg(long, value_name = "leader|any", env = "ASHLAR_READ_FROM", hide_env_values = true, global = true)]

@@ -39,6 +39,15 @@ fn explain_with(
     Ok((file, settings))
 }
 
+/// Returns a value without the secrets that were put into it by mistake.
+fn conceal(value: &Value) -> Value {
+    match value {
+        Value::String(text) => types::secret::conceal(text).into(),
+        Value::Array(items) => items.iter().map(conceal).collect(),
+        _ => value.clone(),
+    }
+}
+
 /// Lists the settings in `value`. `node` is its counterpart in the file, unless it is a default.
 fn walk(node: Option<&ConfigNode>, keys: &mut Vec<String>, value: &Value, settings: &mut Vec<EffectiveSetting>) {
     let children: Vec<(String, &Value)> = match value {
@@ -51,7 +60,7 @@ fn walk(node: Option<&ConfigNode>, keys: &mut Vec<String>, value: &Value, settin
         }
         Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Array(_) => {
             let origin = node.map_or_else(|| "default".to_owned(), |node| node.origin.to_string());
-            return settings.push(EffectiveSetting { key: keys.join("."), value: value.to_string(), origin });
+            return settings.push(EffectiveSetting { key: keys.join("."), value: conceal(value).to_string(), origin });
         }
     };
     for (index, (key, value)) in children.into_iter().enumerate() {

@@ -6,6 +6,7 @@ use access_keys::SealingKey;
 use client::{Credentials, KeyPair};
 use tls::NodeAddress;
 use types::ClusterId;
+use types::text::{self, resolve_file};
 
 use super::{ConfigError, ConfigFile};
 
@@ -36,10 +37,10 @@ impl ConfigFile {
             settings.datanodes.rack_map = settings.datanodes.rack_map.take().map(resolve);
             settings.datanodes.rack_script = settings.datanodes.rack_script.take().map(resolve);
         }
-        self.http.secrets_key = self.http.secrets_key.take().map(|path| base.join(path));
+        self.http.secrets_key = self.http.secrets_key.take().map(|path| resolve_file(base, &path));
         self.http.tls.iter_mut().for_each(|tls| tls.resolve(base));
         if let Some(settings) = &mut self.s3 {
-            settings.secrets_key = base.join(&settings.secrets_key);
+            settings.secrets_key = resolve_file(base, &settings.secrets_key);
             settings.access_log = settings.access_log.take().map(|path| base.join(path));
             settings.tls.iter_mut().for_each(|tls| tls.resolve(base));
         }
@@ -149,7 +150,39 @@ impl ConfigFile {
 
     /// Returns warnings about settings that a server accepts but an operator should change.
     pub(crate) fn warnings(&self) -> Vec<String> {
-        self.certificates().filter_map(|tls| tls.check_files().ok()).flatten().collect()
+        let of_certificates = self.certificates().filter_map(|tls| tls.check_files().ok()).flatten();
+        of_certificates.chain(self.misread_keys()).chain(self.missing_files()).collect()
+    }
+
+    /// Describes keys that are text, but are used as raw bytes. They keep that meaning, because a cluster may depend on it.
+    fn misread_keys(&self) -> impl Iterator<Item = String> {
+        let text_of = |path: &PathBuf| tls::key_file::read_bytes(path).ok().filter(|bytes| text::decode(bytes).is_ok());
+        let master_keys = self.namenode.iter().flat_map(|settings| &settings.keys.encryption);
+        let master_keys = master_keys.flat_map(|encryption| &encryption.master_key_file);
+        let passwords =
+            master_keys.filter(move |path| text_of(path).is_some_and(|bytes| bytes.len() == 32 && !bytes.is_ascii()));
+        let hdfs_keys =
+            self.hdfs.iter().flat_map(|settings| settings.accepted_key_files.iter().chain([&settings.key_file]));
+        let wide_keys = hdfs_keys.filter(move |path| text_of(path).is_some_and(|bytes| bytes.contains(&0)));
+        let warning = |problem| move |path: &PathBuf| format!("{}: {problem}", path.display());
+        passwords
+            .map(warning(
+                "this master key seems to be a short password; replace it with one from `openssl rand -hex 32`",
+            ))
+            .chain(
+                wide_keys
+                    .map(warning("this key is in UTF-16, so it differs from the same key in UTF-8 on other gateways")),
+            )
+    }
+
+    /// Describes the files that a server needs only after its start.
+    fn missing_files(&self) -> impl Iterator<Item = String> {
+        let key_sets = self.namenode.iter().flat_map(|settings| settings.sign_on.oidc.iter().flatten());
+        let keytabs = self.hdfs.iter().flat_map(|settings| &settings.kerberos).map(|kerberos| &kerberos.keytab);
+        key_sets.flat_map(|provider| &provider.jwks_file).chain(keytabs).filter_map(|path| {
+            let error = std::fs::File::open(path).err()?;
+            Some(format!("cannot read {}: {}", path.display(), text::io_reason(&error)))
+        })
     }
 
     /// Returns the role that the file configures, for the error about a file of another role.

@@ -167,7 +167,8 @@ fn invalid_override_error_names_its_source() {
     );
     assert_eq!(
         error_of(vec![variable("ASHLAR_NAMENODES__X", "1")], &[]),
-        "the environment variable ASHLAR_NAMENODES__X: namenodes: invalid type: map, expected a sequence"
+        "the environment variable ASHLAR_NAMENODES__X: namenodes: expected a list; write the name of each of its \
+         sections in double brackets, as in [[name]]"
     );
 }
 

@@ -1,7 +1,7 @@
 //! `ashlar init`: creates the files of a new cluster, or of a node that joins one.
 
 use std::fs::File;
-use std::io::{BufRead as _, BufReader, IsTerminal as _, Read as _};
+use std::io::{BufRead as _, IsTerminal as _, Read as _};
 use std::path::{Path, PathBuf};
 
 use access_keys::SealingKey;
@@ -106,18 +106,21 @@ fn read_invitation(path: &Path) -> Result<Invitation, CliError> {
                     the standard input";
         return Err(CliError::Usage(text.to_owned()));
     }
-    let mut line = String::new();
+    let mut bytes = Vec::new();
     let is_stdin = path == Path::new("-");
     let read = if is_stdin {
         if std::io::stdin().is_terminal() {
             exit::print_error("paste the invitation that ashlar admin invite printed, and press Enter:");
         }
-        std::io::stdin().lock().take(MAX_INVITATION_BYTES).read_line(&mut line)
+        std::io::stdin().lock().take(MAX_INVITATION_BYTES).read_until(b'\n', &mut bytes)
     } else {
-        File::open(path).and_then(|file| BufReader::new(file.take(MAX_INVITATION_BYTES)).read_line(&mut line))
+        File::open(path).and_then(|file| file.take(MAX_INVITATION_BYTES).read_to_end(&mut bytes))
     };
     let source = if is_stdin { Path::new("standard input") } else { path };
     read.map_err(|error| CliError::local(source, &error))?;
+    // Only the first line counts, so the others may be in any encoding.
+    let text = types::text::decode(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned());
+    let line = text.lines().next().unwrap_or_default();
     line.parse().map_err(|error: ParseInvitationError| CliError::Usage(format!("{}: {error}", source.display())))
 }
 

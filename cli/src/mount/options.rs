@@ -97,7 +97,10 @@ impl FromStr for MountOption {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let (name, value) = text.split_once('=').unwrap_or((text, ""));
-        let needs_value = |example: &str| format!("{name} needs a value; write {name}={example}");
+        let needs_value = |example: &str| match value {
+            "" => format!("{name} needs a value; write {name}={example}"),
+            _ => format!("{value:?} is not a value of {name}; write {name}={example}"),
+        };
         let size = || value.parse::<ByteSize>().map_err(|_| needs_value("256MiB"));
         Ok(match name {
             "ro" => Self::ReadOnly(true),
@@ -238,11 +241,14 @@ mod tests {
             parse_error("allow_others"),
             "\"allow_others\" is not an option of this mount; did you mean allow_other?"
         );
-        assert_eq!(parse_error("write_memory=much"), "write_memory needs a value; write write_memory=256MiB");
+        assert_eq!(
+            parse_error("write_memory=much"),
+            "\"much\" is not a value of write_memory; write write_memory=256MiB"
+        );
         assert_eq!(
             parse_error("durability=memory"),
-            "durability needs a value; write durability=fsync or durability=close"
+            "\"memory\" is not a value of durability; write durability=fsync or durability=close"
         );
-        assert_eq!(parse_error("threads=0"), "threads needs a value; write threads=4 (at most 64)");
+        assert_eq!(parse_error("threads=0"), "\"0\" is not a value of threads; write threads=4 (at most 64)");
     }
 }

@@ -32,19 +32,24 @@ pub(super) struct PresignArgs {
 
 /// The variable that holds the secret key. There is no flag for it, because other processes can read the command line.
 const SECRET_VARIABLE: &str = "AWS_SECRET_ACCESS_KEY";
+/// The variable that holds the token of temporary credentials.
+const TOKEN_VARIABLE: &str = "AWS_SESSION_TOKEN";
 
 pub(super) fn run(args: &PresignArgs) -> Result<(), CliError> {
     let secret = std::env::var(SECRET_VARIABLE)
         .map_err(|_| CliError::Usage(format!("the secret of {} is expected in {SECRET_VARIABLE}", args.access_key)))?;
+    let token = std::env::var(TOKEN_VARIABLE).ok().filter(|token| !token.trim().is_empty());
+    let query = Vec::from_iter(token.as_deref().map(|token| ("X-Amz-Security-Token", token.trim())));
+    // Variables that are read from a file with CRLF keep the carriage return.
     let presign = Presign {
-        endpoint: &args.endpoint,
-        region: &args.region,
-        access_key: &args.access_key,
-        secret: &secret,
+        endpoint: args.endpoint.trim(),
+        region: args.region.trim(),
+        access_key: args.access_key.trim(),
+        secret: secret.trim_end_matches(['\r', '\n']),
         method: &args.method,
         bucket: &args.object.bucket,
         key: &args.object.key,
-        query: &[],
+        query: &query,
         now: SystemTime::now(),
         lifetime: args.expires,
     };

@@ -58,7 +58,7 @@ fn read_token(path: &Path) -> Result<String, String> {
     if size.map_err(|error| io_reason(&error))? as u64 > MAX_FILE_SIZE {
         return Err(too_large());
     }
-    match text::decode(&bytes).map_err(|error| error.to_string())?.trim() {
+    match types::secret::bearer_token(&text::decode(&bytes).map_err(|error| error.to_string())?) {
         "" => Err("it is empty".to_owned()),
         token if token.len() > MAX_TOKEN => Err(too_large()),
         token => Ok(token.to_owned()),

@@ -151,7 +151,7 @@ impl HdfsSettings {
     pub fn resolve(&mut self, base: &Path) {
         let keytab = self.kerberos.as_mut().map(|kerberos| &mut kerberos.keytab);
         for path in self.accepted_key_files.iter_mut().chain([&mut self.key_file]).chain(keytab) {
-            *path = base.join(&*path);
+            *path = types::text::resolve_file(base, path);
         }
         self.tls.iter_mut().for_each(|tls| tls.resolve(base));
     }

@@ -159,8 +159,7 @@ impl<'de> de::Deserializer<'de> for NodeDeserializer<'_> {
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, TreeDeserializeError> {
         match self.text() {
             Some(text) => {
-                let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
-                let nodes: Vec<_> = parts
+                let nodes: Vec<_> = split_list(text)
                     .map(|part| ConfigNode {
                         value: ConfigValue::Text(part.to_owned()),
                         origin: self.node.origin.clone(),
@@ -168,6 +167,9 @@ impl<'de> de::Deserializer<'de> for NodeDeserializer<'_> {
                     .collect();
                 visitor.visit_seq(ArrayAccess { entries: nodes.iter() })
             }
+            None if matches!(self.node.value, ConfigValue::Table(_)) => Err(de::Error::custom(
+                "expected a list; write the name of each of its sections in double brackets, as in [[name]]",
+            )),
             None => self.deserialize_any(visitor),
         }
     }
@@ -241,5 +243,29 @@ impl<'de> de::MapAccess<'de> for TableAccess<'_> {
         let (key, node) = self.value.take().expect("next_key_seed is called first");
         seed.deserialize(NodeDeserializer { node, section: Some(key) })
             .map_err(|error| error.with_location(Some(key.to_owned()), &node.origin))
+    }
+}
+
+/// Returns the items of a list in a variable or an option. It may be written as in a file: in brackets, and with quotes.
+fn split_list(text: &str) -> impl Iterator<Item = &str> {
+    const QUOTES: [char; 2] = ['"', '\''];
+    let inner = text.trim().strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    // An IPv6 address has brackets too.
+    let inner = inner.filter(|inner| inner.contains(QUOTES) || !inner.contains(':'));
+    let items = inner.unwrap_or(text).split(',').map(str::trim).filter(|item| !item.is_empty());
+    items.map(move |item| if inner.is_some() { item.trim_matches(QUOTES) } else { item })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::split_list;
+
+    #[test]
+    fn list_may_have_brackets_and_quotes() {
+        for text in ["a,b", " a, b,", "[a, b]", r#"["a","b"]"#, "['a', 'b']"] {
+            assert!(split_list(text).eq(["a", "b"]), "{text}");
+        }
+        assert!(split_list("[::1],[::2]").eq(["[::1]", "[::2]"]) && split_list(r#"["[::1]:1"]"#).eq(["[::1]:1"]));
+        assert_eq!(split_list("[]").count(), 0);
     }
 }

@@ -61,7 +61,7 @@ impl DirectorySettings {
     /// Makes relative paths relative to the directory `base`.
     pub fn resolve_paths(&mut self, base: &Path) {
         for path in [&mut self.bind_password_file, &mut self.ca_file].into_iter().flatten() {
-            *path = base.join(&*path);
+            *path = types::text::resolve_file(base, path);
         }
     }
 

@@ -3,7 +3,7 @@
 use std::time::UNIX_EPOCH;
 
 use base64::Engine as _;
-use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
 use http::uri::Scheme;
@@ -55,7 +55,8 @@ impl WebhookSettings {
         if !(1..=MAX_BATCH).contains(&self.batch) {
             return Err(TargetError::Settings("a batch has 1 to 1000 records"));
         }
-        let secret = STANDARD.decode(self.secret.0.trim_start_matches(SECRET_PREFIX)).unwrap_or_default();
+        let digits = self.secret.0.trim_start_matches(SECRET_PREFIX).trim_end_matches('=');
+        let secret = STANDARD_NO_PAD.decode(digits).unwrap_or_default();
         if secret.len() < MIN_SECRET_BYTES {
             return Err(TargetError::Settings(
                 "the signing secret must be at least 24 bytes in Base64; `openssl rand -base64 32` creates one",

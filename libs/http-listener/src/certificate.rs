@@ -46,7 +46,7 @@ impl TlsSettings {
     /// Resolves relative paths against `base`.
     pub fn resolve(&mut self, base: &Path) {
         for path in [&mut self.certificate, &mut self.key] {
-            *path = base.join(&*path);
+            *path = types::text::resolve_file(base, path);
         }
     }
 
@@ -193,6 +193,12 @@ fn to_system_time(time: x509_cert::time::Time) -> SystemTime {
 }
 
 fn file_error(path: &Path, problem: impl ToString) -> TlsError {
+    // The setting may contain the key instead of its path.
+    let path = if types::secret::is_key(&path.to_string_lossy()) && !path.exists() {
+        Path::new("(a key instead of a path)")
+    } else {
+        path
+    };
     TlsError { path: path.to_owned(), problem: problem.to_string() }
 }
 

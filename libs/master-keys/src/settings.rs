@@ -86,7 +86,7 @@ impl EncryptionSettings {
         for (file, vault) in previous.chain([(&mut self.master_key_file, &mut self.vault)]) {
             let of_vault = vault.iter_mut().flat_map(|vault| vault.ca_file.iter_mut().chain([&mut vault.token_file]));
             for path in file.iter_mut().chain(of_vault) {
-                *path = base.join(&*path);
+                *path = types::text::resolve_file(base, path);
             }
         }
     }

@@ -66,7 +66,7 @@ impl ProviderSettings {
     /// Makes relative paths relative to `base`, the directory of the configuration file.
     pub fn resolve_paths(&mut self, base: &Path) {
         for path in [&mut self.ca_file, &mut self.jwks_file].into_iter().flatten() {
-            *path = base.join(&*path);
+            *path = types::text::resolve_file(base, path);
         }
     }
 

@@ -19,6 +19,10 @@ const MAX_SIZE: usize = 64 << 10;
 pub enum KeyFileError {
     #[error("cannot read the key {}: {reason}", path.display())]
     Read { path: PathBuf, reason: io::Error },
+    #[error("the path of a key file is empty")]
+    EmptyPath,
+    #[error("a setting for the path of a key file contains a key; save that in a file, and name the file")]
+    KeyAsPath,
     #[error("cannot write the key {}: {reason}", path.display())]
     Write { path: PathBuf, reason: io::Error },
     #[error("the key {} exists and is not replaced", path.display())]
@@ -36,8 +40,16 @@ pub enum KeyFileError {
 /// Reads a secret. Refuses a file that others can read.
 pub fn read_bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>, KeyFileError> {
     let read_error = |reason| KeyFileError::Read { path: path.to_owned(), reason };
-    let file = File::open(path).map_err(read_error)?;
-    check_private(path, &file.metadata().map_err(read_error)?)?;
+    let file = File::open(path).map_err(|reason| match path.to_string_lossy() {
+        text if text.is_empty() => KeyFileError::EmptyPath,
+        text if types::secret::is_key(&text) => KeyFileError::KeyAsPath,
+        _ => read_error(reason),
+    })?;
+    let metadata = file.metadata().map_err(read_error)?;
+    if metadata.is_dir() {
+        return Err(read_error(io::ErrorKind::IsADirectory.into()));
+    }
+    check_private(path, &metadata)?;
     // A buffer that grew would leave copies of the secret in freed memory.
     let mut bytes = Zeroizing::new(Vec::with_capacity(MAX_SIZE + 1));
     file.take(MAX_SIZE as u64 + 1).read_to_end(&mut bytes).map_err(read_error)?;
@@ -119,6 +131,14 @@ mod tests {
         assert_eq!(dir.path().read_dir().expect("listed").count(), 1, "no temporary file may remain");
         let missing_directory = write_new(&dir.path().join("no/node.key"), &pair).expect_err("no such directory");
         assert!(missing_directory.to_string().contains("No such file"), "{missing_directory}");
+    }
+
+    #[test]
+    fn wrong_path_is_named_without_printing_a_key() {
+        let pem = KeyPair::generate().to_pem();
+        assert!(matches!(read(&Path::new("/etc").join(&*pem)), Err(KeyFileError::KeyAsPath)));
+        assert!(matches!(read(Path::new("")), Err(KeyFileError::EmptyPath)));
+        assert!(read(Path::new("/")).expect_err("a directory").to_string().contains("is a directory"));
     }
 
     /// Checks invariant 5.

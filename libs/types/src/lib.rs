@@ -30,6 +30,8 @@ mod path;
 mod printable;
 #[doc(hidden)]
 pub mod reserve;
+#[doc(hidden)]
+pub mod secret;
 mod shell;
 pub mod storage_class;
 pub mod tags;

@@ -39,6 +39,12 @@ fn line_at(bytes: &[u8], offset: usize) -> usize {
     1 + bytes[..offset].iter().filter(|byte| **byte == b'\n').count()
 }
 
+/// Resolves the path of a file in a configuration against its directory. An empty path stays empty, and does not become that directory.
+#[doc(hidden)]
+pub fn resolve_file(directory: &std::path::Path, path: &std::path::Path) -> std::path::PathBuf {
+    if path.as_os_str().is_empty() { path.to_owned() } else { directory.join(path) }
+}
+
 /// Returns the text of an IO error as a part of a message: in lower case, and without the error number.
 pub fn io_reason(error: &std::io::Error) -> String {
     let text = error.to_string();

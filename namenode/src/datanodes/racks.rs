@@ -293,10 +293,21 @@ fn validate_rack(rack: &str) -> Result<(), String> {
     }
 }
 
+/// Recognizes a script whose interpreter is not found, because its name ends with a carriage return.
+fn line_end_problem(script: &Path) -> Option<&'static str> {
+    let mut start = Vec::new();
+    fs::File::open(script).ok()?.take(256).read_to_end(&mut start).ok()?;
+    let first_line = start.split(|byte| *byte == b'\n').next()?;
+    (first_line.starts_with(b"#!") && first_line.ends_with(b"\r"))
+        .then_some("has CRLF line ends; convert it with dos2unix")
+}
+
 /// Returns why a script cannot be executed, or `None` if it can.
 pub(crate) fn check_script(path: &Path) -> Option<String> {
     let problem = match fs::metadata(path) {
-        Ok(script) if script.is_file() && script.permissions().mode() & 0o111 != 0 => return None,
+        Ok(script) if script.is_file() && script.permissions().mode() & 0o111 != 0 => {
+            line_end_problem(path)?.to_owned()
+        }
         Ok(_) => "is not executable; `chmod +x` it".to_owned(),
         Err(error) => error.to_string(),
     };
@@ -307,7 +318,10 @@ pub(crate) fn check_script(path: &Path) -> Option<String> {
 fn run_script(script: &Path, hosts: &[String]) -> Result<Vec<String>, String> {
     let mut command = Command::new(script);
     command.args(hosts).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
-    let mut child = command.spawn().map_err(|error| format!("it cannot be started: {error}"))?;
+    let mut child = command.spawn().map_err(|error| {
+        line_end_problem(script)
+            .map_or_else(|| format!("it cannot be started: {error}"), |problem| format!("it {problem}"))
+    })?;
     let deadline = Instant::now() + SCRIPT_TIMEOUT;
     let status = loop {
         match child.try_wait() {

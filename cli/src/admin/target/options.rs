@@ -68,8 +68,13 @@ impl TargetOptions {
         if let Some(url) = self.webhook {
             return Ok(TargetSettings::Webhook(WebhookSettings {
                 url: TargetCredential(url),
-                secret: self.secret_file.as_deref().map(read_credential).transpose()?.unwrap_or_else(default_secret),
-                token: self.token_file.as_deref().map(read_credential).transpose()?,
+                secret: self
+                    .secret_file
+                    .as_deref()
+                    .map(read_signing_secret)
+                    .transpose()?
+                    .unwrap_or_else(default_secret),
+                token: self.token_file.as_deref().map(read_token).transpose()?,
                 batch: self.batch,
                 authorities,
             }));
@@ -105,9 +110,20 @@ fn too_large(path: &Path) -> CliError {
     CliError::Usage(format!("{}: exceeds {MAX_FILE_BYTES} bytes; keep only what this target needs", path.display()))
 }
 
+/// Reads Base64, which `openssl` breaks into lines.
+fn read_signing_secret(path: &Path) -> Result<TargetCredential, CliError> {
+    one_line(path, &read_text(path)?.split_whitespace().collect::<String>())
+}
+
+fn read_token(path: &Path) -> Result<TargetCredential, CliError> {
+    one_line(path, types::secret::bearer_token(&read_text(path)?))
+}
+
 fn read_credential(path: &Path) -> Result<TargetCredential, CliError> {
-    let text = read_text(path)?;
-    let line = text.trim();
+    one_line(path, read_text(path)?.trim())
+}
+
+fn one_line(path: &Path, line: &str) -> Result<TargetCredential, CliError> {
     if line.is_empty() || line.contains(char::is_control) {
         return Err(CliError::Usage(format!("{}: expected one line of text", path.display())));
     }

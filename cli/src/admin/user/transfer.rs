@@ -120,7 +120,11 @@ impl ExportedAccounts {
     }
 
     fn add(&mut self, line: &str) -> Result<(), String> {
-        let invalid = |error: serde_json::Error| error.to_string().replace(" at line 1 column ", " at column ");
+        let invalid = |error: serde_json::Error| match line.trim() {
+            "{" | "[" => "expected each account on one line, as `user export` writes it; convert the file with `jq -c`"
+                .to_owned(),
+            _ => error.to_string().replace(" at line 1 column ", " at column "),
+        };
         match serde_json::from_str(line).map_err(invalid)? {
             AccountLine::Group { source: SourceKind::Operator, .. } => {
                 return Err("the source of a group is \"directory\" or \"provider\"".to_owned());

@@ -12,6 +12,8 @@ use crate::base::new_file::{AtomicFile, directory_of};
 
 /// The number of bytes that are read from the file. A cursor is much shorter.
 const MAX_LENGTH: u64 = 1024;
+/// As in Linux.
+const MAX_LINKS: usize = 40;
 /// The interval at which a cursor is saved that advances without output, so that it does not expire.
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -71,6 +73,10 @@ fn read(path: &Path) -> Result<Option<FeedCursor>, CliError> {
 }
 
 fn write(path: &Path, cursor: FeedCursor) -> io::Result<()> {
+    // A symbolic link stays, and its target gets the cursor.
+    let links =
+        std::iter::successors(Some(path.to_owned()), |path| Some(directory_of(path).join(path.read_link().ok()?)));
+    let path = &links.take(MAX_LINKS).last().expect("the path itself is first");
     let pending = AtomicFile::create(path, 0o666)?;
     pending.file().write_all(format!("{cursor}\n").as_bytes())?;
     pending.file().sync_data()?;

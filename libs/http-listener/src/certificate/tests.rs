@@ -92,7 +92,7 @@ fn unusable_files_are_reported_with_the_cause() {
         (key.as_str(), key.as_str(), "chain.pem: holds no certificate; is it the key?"),
         (&certificate, &certificate, "key.pem: holds no private key; is it the certificate?"),
         (&certificate, &other_key, "key.pem: is not the key of a certificate in chain.pem"),
-        (&certificate[..300], &key, "chain.pem: is truncated: its last section has no END line"),
+        (&certificate[..300], &key, "chain.pem: is truncated: the section that begins in line 1 has no END line"),
         (&corrupt_pem, &key, "chain.pem: is damaged: "),
         (&certificate, ENCRYPTED_KEYS[0], passphrase),
         (&certificate, ENCRYPTED_KEYS[1], passphrase),
@@ -104,7 +104,7 @@ fn unusable_files_are_reported_with_the_cause() {
     }
     let files = PemFiles::new(&certificate, &key);
     std::fs::remove_file(&files.settings.key).expect("removed");
-    assert!(files.load().expect_err("no key").starts_with("key.pem: No such file"));
+    assert!(files.load().expect_err("no key").starts_with("key.pem: no such file"));
 }
 
 #[test]

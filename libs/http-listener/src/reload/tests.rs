@@ -43,7 +43,7 @@ fn certificate_is_reloaded_once_its_files_are_stable() {
             "expired at 2002-02-03",
         ),
         (&truncate_key, "not a PEM file"),
-        (&|settings: &TlsSettings| std::fs::remove_file(&settings.key).expect("removed"), "No such file"),
+        (&|settings: &TlsSettings| std::fs::remove_file(&settings.key).expect("removed"), "no such file"),
     ] {
         corrupt(&settings);
         certificate.refresh();
