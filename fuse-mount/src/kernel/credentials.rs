@@ -5,7 +5,6 @@
 //! groups of the cluster replace those of the thread.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use client::User;
 use fuser::{Errno, INodeNo, Request};
@@ -28,7 +27,7 @@ impl MountedFilesystem {
     /// Returns the user of a request in which groups decide only whether access is granted.
     pub(crate) fn user(&self, request: &Request) -> RequestUser {
         let thread = CallingThread::of(request);
-        match self.tree.callers.get(thread, Instant::now()) {
+        match self.tree.callers.get(thread) {
             Some(user) => RequestUser { tree: self.tree.clone(), user, cached_thread: Some(thread) },
             None => self.current_user(request),
         }
@@ -87,7 +86,7 @@ impl RequestUser {
     /// Replaces cached groups with the current ones. Returns whether they differ.
     fn refresh_groups(&mut self) -> bool {
         let Some(thread) = self.cached_thread.take() else { return false };
-        let current = self.tree.callers.read(thread, Instant::now());
+        let current = self.tree.callers.read(thread);
         std::mem::replace(&mut self.user, current) != self.user
     }
 }

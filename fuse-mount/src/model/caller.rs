@@ -1,20 +1,17 @@
 //! Identifies the user of a kernel request.
 
-use std::collections::HashMap;
 use std::io::Read as _;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use client::User;
 use fuser::Request;
-use nonpoison::Mutex;
+use lookup_cache::LookupCache;
 
 /// The conventional unprivileged uid and gid. It stands for a squashed user, and for a request without ids, which only
 /// id-mapped mounts send.
 pub(crate) const NOBODY: u32 = 65_534;
 /// The time for which the groups of a thread are reused.
 const GROUPS_LIFETIME: Duration = Duration::from_millis(100);
-/// The maximum number of cached threads. The cache is cleared when it is full.
-const MAX_THREADS: usize = 1 << 10;
 
 pub(crate) fn uid(request: &Request) -> u32 {
     request.uid().unwrap_or(NOBODY)
@@ -43,31 +40,29 @@ impl CallingThread {
 }
 
 /// The users of recent callers. Reading a thread's groups from `/proc` costs as much as the rest of a small request.
-#[derive(Debug, Default)]
-pub(crate) struct CallerCache(Mutex<HashMap<CallingThread, (User, Instant)>>);
+#[derive(Debug)]
+pub(crate) struct CallerCache(LookupCache<CallingThread, User>);
+
+impl Default for CallerCache {
+    fn default() -> Self {
+        Self(LookupCache::new(|_| GROUPS_LIFETIME))
+    }
+}
 
 impl CallerCache {
     /// Returns the user of a thread with its current groups, and caches it.
-    pub(crate) fn read(&self, thread: CallingThread, now: Instant) -> User {
+    pub(crate) fn read(&self, thread: CallingThread) -> User {
         let CallingThread { id, uid, gid } = thread;
         // Root needs no groups.
         if uid == 0 {
             return User { uid, gid, groups: Vec::new() };
         }
-        let user = User { uid, gid, groups: groups(id) };
-        let mut users = self.0.lock();
-        if users.len() >= MAX_THREADS {
-            users.clear();
-        }
-        users.insert(thread, (user.clone(), now));
-        user
+        self.0.refresh_with(thread, || User { uid, gid, groups: groups(id) })
     }
 
     /// Returns the user of a thread if it was read within [`GROUPS_LIFETIME`].
-    pub(crate) fn get(&self, thread: CallingThread, now: Instant) -> Option<User> {
-        let users = self.0.lock();
-        let (user, read_at) = users.get(&thread)?;
-        (now.saturating_duration_since(*read_at) < GROUPS_LIFETIME).then(|| user.clone())
+    pub(crate) fn get(&self, thread: CallingThread) -> Option<User> {
+        self.0.cached(&thread)
     }
 }
 
@@ -94,14 +89,12 @@ mod tests {
     }
 
     #[test]
-    fn cached_user_expires_and_serves_only_the_same_credentials() {
-        let cache = CallerCache::default();
-        let now = Instant::now();
+    fn cached_user_serves_only_the_same_credentials() {
+        let cache = CallerCache(LookupCache::new(|_| Duration::MAX));
         let thread = CallingThread { id: 0, uid: 1000, gid: 100 };
-        let user = cache.read(thread, now);
-        assert_eq!(cache.get(thread, now), Some(user));
-        assert_eq!(cache.get(thread, now + GROUPS_LIFETIME), None);
-        assert_eq!(cache.get(CallingThread { uid: 1001, ..thread }, now), None);
-        assert_eq!(cache.get(CallingThread { gid: 101, ..thread }, now), None);
+        let user = cache.read(thread);
+        assert_eq!(cache.get(thread), Some(user));
+        assert_eq!(cache.get(CallingThread { uid: 1001, ..thread }), None);
+        assert_eq!(cache.get(CallingThread { gid: 101, ..thread }), None);
     }
 }

@@ -1,7 +1,7 @@
 //! The operations on names, attributes and directories.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use client::{
     AttrChange, Attributes, Client, ContentOptions, CreateOptions, HandleOptions, Kind, MkdirOptions, NewHandleFile,
@@ -125,10 +125,7 @@ impl MountedTree {
 
     /// Returns the user of a request with its current groups; on a personal mount, always the mount's own.
     pub(crate) fn caller(&self, request: &Request) -> User {
-        self.users
-            .personal_user()
-            .cloned()
-            .unwrap_or_else(|| self.callers.read(CallingThread::of(request), Instant::now()))
+        self.users.personal_user().cloned().unwrap_or_else(|| self.callers.read(CallingThread::of(request)))
     }
 
     /// Returns a local user with the groups that it has in the cluster.

@@ -9,7 +9,6 @@ pub(crate) mod digest;
 pub(crate) mod digest_channel;
 pub(crate) mod kerberos;
 pub(crate) mod key;
-mod lookup_cache;
 pub(crate) mod validity;
 
 use std::net::{IpAddr, SocketAddr};

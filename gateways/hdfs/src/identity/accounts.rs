@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use accounts::{Precedence, ResolveError, ResolvedUser};
 use client::{Client, Timestamp, User};
+use lookup_cache::LookupCache;
 
-use super::lookup_cache::LookupCache;
 use super::validity::{SignOnState, Validity};
 use crate::protocol::exception::{Exception, ExceptionClass, Result};
 

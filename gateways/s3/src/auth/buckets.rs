@@ -1,14 +1,13 @@
 //! A short-lived cache of the owners and settings of buckets, which every request needs.
 
-use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use client::objects::lifecycle::LifecycleRule;
 use client::objects::{BucketDetails, BucketSetting, Objects};
 use client::{ClassCache, Client, User};
-use nonpoison::{Mutex, MutexGuard};
+use lookup_cache::LookupCache;
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use types::InodeId;
 
@@ -22,8 +21,6 @@ use crate::protocol::failure;
 /// The maximum age of a cache entry, and so the delay until a change through another gateway applies here. A change
 /// through this gateway applies immediately.
 const CACHE_TTL: Duration = Duration::from_secs(1);
-/// The maximum number of cached buckets.
-const CACHE_CAPACITY: usize = 10_000;
 
 /// The owner and settings of a bucket at the time of a lookup.
 #[derive(Debug)]
@@ -86,15 +83,8 @@ pub(crate) struct Buckets(Arc<BucketsInner>);
 struct BucketsInner {
     /// A client that acts as the superuser.
     client: Client,
-    cache: Mutex<BucketCache>,
+    cache: LookupCache<String, Arc<CachedBucket>>,
     classes: ClassCache,
-}
-
-#[derive(Default)]
-struct BucketCache {
-    buckets: HashMap<String, (Instant, Arc<CachedBucket>)>,
-    /// The number of invalidations. A lookup that overlaps one is not cached.
-    invalidations: u64,
 }
 
 impl fmt::Debug for Buckets {
@@ -105,7 +95,11 @@ impl fmt::Debug for Buckets {
 
 impl Buckets {
     pub(crate) fn new(client: Client) -> Self {
-        Self(Arc::new(BucketsInner { classes: ClassCache::new(client.admin()), client, cache: Mutex::default() }))
+        Self(Arc::new(BucketsInner {
+            classes: ClassCache::new(client.admin()),
+            client,
+            cache: LookupCache::new(|_| CACHE_TTL),
+        }))
     }
 
     /// Returns the superuser's client, for operations of the gateway itself.
@@ -124,17 +118,18 @@ impl Buckets {
 
     /// Returns a bucket, from the cache if its entry is younger than [`CACHE_TTL`].
     pub(crate) async fn find(&self, name: &str) -> S3Result<Arc<CachedBucket>> {
-        let entry = self.cache().buckets.get(name).filter(|(fetched_at, _)| fetched_at.elapsed() < CACHE_TTL).cloned();
-        match entry {
-            Some((_, bucket)) => Ok(bucket),
+        match self.0.cache.cached(name) {
+            Some(bucket) => Ok(bucket),
             None => self.look_up(name).await,
         }
     }
 
     /// Reads a bucket from the cluster and updates the cache.
     pub(crate) async fn look_up(&self, name: &str) -> S3Result<Arc<CachedBucket>> {
-        let fetched_at = Instant::now();
-        let invalidations = self.cache().invalidations;
+        self.0.cache.refresh(name.to_owned(), || self.read(name)).await
+    }
+
+    async fn read(&self, name: &str) -> S3Result<Arc<CachedBucket>> {
         let superuser = self.0.client.objects();
         let BucketDetails { bucket: info, versioning, lifecycle, .. } =
             superuser.bucket_details(name).await.map_err(failure::to_s3)?;
@@ -162,26 +157,12 @@ impl Buckets {
         for (setting, value) in info.settings {
             bucket.apply_setting(name, setting, &value);
         }
-        let bucket = Arc::new(bucket);
-        let mut cache = self.cache();
-        if cache.invalidations == invalidations {
-            if cache.buckets.len() >= CACHE_CAPACITY {
-                cache.buckets.clear();
-            }
-            cache.buckets.insert(name.to_owned(), (fetched_at, Arc::clone(&bucket)));
-        }
-        Ok(bucket)
+        Ok(Arc::new(bucket))
     }
 
     /// Invalidates the cache entry of a bucket. Must be called after each change of the bucket through this gateway.
     pub(crate) fn invalidate(&self, name: &str) {
-        let mut cache = self.cache();
-        cache.invalidations += 1;
-        cache.buckets.remove(name);
-    }
-
-    fn cache(&self) -> MutexGuard<'_, BucketCache> {
-        self.0.cache.lock()
+        self.0.cache.invalidate(name);
     }
 }
 

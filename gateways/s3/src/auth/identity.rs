@@ -1,14 +1,13 @@
 //! Authentication: resolves access keys and temporary credentials to their secrets and users, from the replicated state.
 
-use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use access_keys::{SealingKey, is_temporary};
 use client::objects::Objects;
 use client::{Client, User};
-use nonpoison::Mutex;
+use lookup_cache::LookupCache;
 use s3s::auth::{S3Auth, SecretKey};
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use types::{Code, Timestamp};
@@ -23,8 +22,8 @@ use crate::protocol::request_details::RequestDetails;
 const KEY_TTL: Duration = Duration::from_secs(5);
 /// The maximum age of a cached user, who can be disabled or changed at any time, and of a key that follows one.
 const USER_TTL: Duration = Duration::from_millis(500);
-/// The maximum number of cached keys, and of cached users.
-const CACHE_CAPACITY: usize = 10_000;
+/// No access key has a longer id.
+const MAX_CACHED_ID: usize = 256;
 
 /// The user behind an access key.
 #[derive(Debug, Clone)]
@@ -51,30 +50,6 @@ pub(crate) struct EnabledUser {
     pub(crate) epoch: Timestamp,
 }
 
-/// A bounded map whose entries expire.
-struct ExpiringCache<T>(Mutex<HashMap<String, (Instant, Arc<T>)>>);
-
-impl<T> ExpiringCache<T> {
-    fn new() -> Self {
-        Self(Mutex::default())
-    }
-
-    fn get(&self, name: &str) -> Option<Arc<T>> {
-        let entries = self.0.lock();
-        entries.get(name).filter(|(expires_at, _)| Instant::now() < *expires_at).map(|(_, value)| Arc::clone(value))
-    }
-
-    fn insert(&self, name: &str, value: T, ttl: Duration) -> Arc<T> {
-        let value = Arc::new(value);
-        let mut entries = self.0.lock();
-        if entries.len() >= CACHE_CAPACITY {
-            entries.clear();
-        }
-        entries.insert(name.to_owned(), (Instant::now() + ttl, Arc::clone(&value)));
-        value
-    }
-}
-
 /// Looks up access keys through caches that all clones share.
 #[derive(Clone)]
 pub(crate) struct Identities(Arc<IdentityState>);
@@ -83,8 +58,9 @@ struct IdentityState {
     /// A client that acts as the superuser.
     client: Client,
     sealing_key: SealingKey,
-    keys: ExpiringCache<PermanentKey>,
-    users: ExpiringCache<EnabledUser>,
+    /// `None` stands for an unknown or disabled key or user. It is never reused, so that a new one works at once.
+    keys: LookupCache<String, Option<Arc<PermanentKey>>>,
+    users: LookupCache<String, Option<Arc<EnabledUser>>>,
     sessions: StsSessions,
 }
 
@@ -97,8 +73,12 @@ impl fmt::Debug for Identities {
 impl Identities {
     pub(crate) fn new(client: Client, sealing_key: SealingKey) -> Self {
         let sessions = StsSessions::new(sealing_key.temporary_keys());
-        let keys = ExpiringCache::new();
-        let users = ExpiringCache::new();
+        let keys = LookupCache::new(|key: &Option<Arc<PermanentKey>>| match key {
+            Some(key) if key.identity.name.is_some() => USER_TTL,
+            Some(_) => KEY_TTL,
+            None => Duration::ZERO,
+        });
+        let users = LookupCache::new(|user: &Option<_>| if user.is_some() { USER_TTL } else { Duration::ZERO });
         Self(Arc::new(IdentityState { client, sealing_key, keys, users, sessions }))
     }
 
@@ -139,7 +119,7 @@ impl Identities {
 
     /// Returns a stored access key. Fails with `InvalidAccessKeyId` if it is unknown or disabled.
     pub(crate) async fn permanent_key(&self, id: &str) -> S3Result<Arc<PermanentKey>> {
-        match self.0.keys.get(id) {
+        match self.0.keys.cached(id).flatten() {
             Some(key) => Ok(key),
             // S3 reports an inactive key like a missing one.
             None => self.fetch_key(id).await?.ok_or_else(|| S3Error::new(S3ErrorCode::InvalidAccessKeyId)),
@@ -149,7 +129,7 @@ impl Identities {
     /// Returns the key that a session depends on. A cached one that differs may be older than the session.
     async fn parent_key(&self, expected: &Incarnation) -> S3Result<Arc<PermanentKey>> {
         let is_expected = |key: &Arc<PermanentKey>| key.created.nanos() == expected.since;
-        match self.0.keys.get(&expected.name).filter(is_expected) {
+        match self.0.keys.cached(&expected.name).flatten().filter(is_expected) {
             Some(key) => Ok(key),
             None => self.fetch_key(&expected.name).await?.filter(is_expected).ok_or_else(revoked_error),
         }
@@ -158,7 +138,7 @@ impl Identities {
     /// Returns the user that a session depends on. A cached one that differs may be older than the session.
     async fn session_user(&self, expected: &Incarnation) -> S3Result<Arc<EnabledUser>> {
         let is_expected = |user: &Arc<EnabledUser>| user.epoch.nanos() == expected.since;
-        match self.0.users.get(&expected.name).filter(is_expected) {
+        match self.0.users.cached(&expected.name).flatten().filter(is_expected) {
             Some(user) => Ok(user),
             None => self.fetch_user(&expected.name).await?.filter(is_expected).ok_or_else(revoked_error),
         }
@@ -166,29 +146,40 @@ impl Identities {
 
     /// Reads a key from the cluster into the cache. Returns `None` if it is unknown or disabled.
     async fn fetch_key(&self, id: &str) -> S3Result<Option<Arc<PermanentKey>>> {
+        // Anybody can send an id, which would become a key of the cache.
+        if id.len() > MAX_CACHED_ID {
+            return self.read_key(id).await;
+        }
+        self.0.keys.refresh(id.to_owned(), || self.read_key(id)).await
+    }
+
+    async fn read_key(&self, id: &str) -> S3Result<Option<Arc<PermanentKey>>> {
         let key = match self.0.client.objects().access_key(id).await {
             Ok(key) if key.disabled => return Ok(None),
             Ok(key) => key,
             Err(error) if matches!(error.code(), Code::NotFound | Code::InvalidArgument) => return Ok(None),
             Err(error) => return Err(failure::to_s3(error)),
         };
-        let ttl = if key.name.is_some() { USER_TTL } else { KEY_TTL };
         let secret = self.0.sealing_key.open(id, &key.sealed).map_err(|error| {
             tracing::error!(access_key = id, %error, "cannot decrypt a secret");
             S3Error::new(S3ErrorCode::InternalError)
         })?;
         let secret = SecretKey::from(secret.as_str());
         let identity = self.identity(key.user, key.name);
-        Ok(Some(self.0.keys.insert(id, PermanentKey { secret, identity, created: key.created }, ttl)))
+        Ok(Some(Arc::new(PermanentKey { secret, identity, created: key.created })))
     }
 
     /// Reads a user from the cluster into the cache. Returns `None` if it is unknown or disabled.
     pub(crate) async fn fetch_user(&self, name: &str) -> S3Result<Option<Arc<EnabledUser>>> {
+        self.0.users.refresh(name.to_owned(), || self.read_user(name)).await
+    }
+
+    async fn read_user(&self, name: &str) -> S3Result<Option<Arc<EnabledUser>>> {
         let account = self.0.client.account(name).await.map_err(failure::to_s3)?;
         Ok(account.filter(|account| !account.disabled).map(|account| {
             let epoch = account.epoch();
             let identity = self.identity(account.user, Some(account.name));
-            self.0.users.insert(name, EnabledUser { identity, epoch }, USER_TTL)
+            Arc::new(EnabledUser { identity, epoch })
         }))
     }
 

@@ -1,13 +1,12 @@
 //! Authenticated users: local ones with their system groups, and those identified by a key.
 
-use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{fmt, io};
 
+use lookup_cache::LookupCache;
 use namespace::command::{Command, Principal};
 use namespace::identity::{PublicKey, SessionOwner, UidRange};
-use nonpoison::{Mutex, MutexGuard};
 
 /// The group without rights.
 pub(super) const NOGROUP: u32 = 65_534;
@@ -75,27 +74,22 @@ impl fmt::Display for AuthenticatedUser {
 }
 
 /// Looks up local users, and caches them briefly.
-#[derive(Debug, Default)]
-pub(super) struct LocalUsers {
-    cache: Mutex<HashMap<u32, (Instant, Arc<AuthenticatedUser>)>>,
+#[derive(Debug)]
+pub(super) struct LocalUsers(LookupCache<u32, Arc<AuthenticatedUser>>);
+
+impl Default for LocalUsers {
+    fn default() -> Self {
+        Self(LookupCache::new(|_| CACHE_TTL))
+    }
 }
 
 impl LocalUsers {
     pub(super) async fn find(&self, uid: u32) -> io::Result<Arc<AuthenticatedUser>> {
-        if let Some((_, user)) = self.cache().get(&uid).filter(|(cached_at, _)| cached_at.elapsed() < CACHE_TTL) {
-            return Ok(Arc::clone(user));
-        }
-        let user =
-            tokio::task::spawn_blocking(move || AuthenticatedUser::look_up(uid)).await.map_err(io::Error::other)?;
-        let user = Arc::new(user?);
-        let mut cache = self.cache();
-        cache.retain(|_, (cached_at, _)| cached_at.elapsed() < CACHE_TTL);
-        cache.insert(uid, (Instant::now(), Arc::clone(&user)));
-        Ok(user)
-    }
-
-    fn cache(&self) -> MutexGuard<'_, HashMap<u32, (Instant, Arc<AuthenticatedUser>)>> {
-        self.cache.lock()
+        let look_up = || async move {
+            let user = tokio::task::spawn_blocking(move || AuthenticatedUser::look_up(uid)).await;
+            user.map_err(io::Error::other)?.map(Arc::new)
+        };
+        self.0.get(uid, look_up).await
     }
 }
 
