@@ -40,6 +40,7 @@ use namespace::lock::{LockKind, LockRequest};
 use namespace::placement;
 use namespace::row::{self, Quota};
 use proto::{WireError, v1};
+use types::limits::MAX_USER_GROUPS;
 use types::storage_class::ClassId;
 use types::{Code, ErrorClass, InodeId, MAX_PATH, Timestamp};
 
@@ -75,8 +76,6 @@ pub(crate) use uploads::{parts, uploads};
 
 /// The maximum size of the value of an extended attribute, in bytes.
 const MAX_XATTR: usize = 64 << 10;
-/// The maximum number of groups of a principal. They are stored with each of its commands.
-const MAX_GROUPS: usize = 1024;
 
 type ReplyResult = v1::reply::Result;
 
@@ -391,7 +390,7 @@ fn put_inline(put: v1::PutInline, settings: &NamenodeSettings) -> Result<Command
 /// Decodes the principal that a client claims.
 pub(crate) fn principal(wire: v1::Principal) -> Result<Principal, WireError> {
     let v1::Principal { uid, gid, groups, .. } = wire;
-    if groups.len() > MAX_GROUPS {
+    if groups.len() > MAX_USER_GROUPS {
         return Err(invalid_field("Hello.principal", "is in more than 1024 groups"));
     }
     Ok(Principal { uid, gid, groups, path_check: None, verbatim: None })

@@ -12,6 +12,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use client::{Attributes, Client, ContentOptions, Edit};
 use futures::future::try_join_all;
+use types::limits::MAX_EDITS;
 use types::{Code, MAX_FILE};
 
 use crate::boxed;
@@ -20,8 +21,6 @@ use crate::error::{Cause, Error};
 use crate::state::JournalCheckpoint;
 use crate::store::{self, CommitTarget, UploadedBlocks};
 
-/// The limit of the namenode on the edits of one commit.
-const MAX_EDITS: usize = 1024;
 /// The maximum size of one commit, in full blocks. Packing may need twice as many.
 const MAX_COMMIT_BLOCKS: usize = 32;
 /// The maximum uploaded but uncommitted data of a batch, in full blocks. A session may hold 1,024 uncommitted blocks.

@@ -12,7 +12,7 @@ use crate::model::wire::LocatedExtent;
 /// Ranges of data with a shorter gap are joined: copying the gap costs less than two more extents.
 const MIN_GAP: u64 = 4096;
 /// The maximum number of ranges that are merged into one, and of ranges in a batch. It is the limit of one commit.
-const MAX_RANGES: usize = 1024;
+const MAX_RANGES: usize = types::limits::MAX_EDITS;
 /// The maximum number of extents that a batch caches.
 const MAX_EXTENTS: usize = 4096;
 

@@ -10,6 +10,7 @@ use client::{
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tonic::Status;
+use types::limits::MAX_SNAPSHOTS;
 use types::{Code, ErrorClass, Path, Reason};
 
 use crate::id::{DATA_DIRECTORY, ResourceId};
@@ -20,7 +21,6 @@ const VOLUME_RECORDS: &str = "volume-records";
 const SNAPSHOT_RECORDS: &str = "snapshot-records";
 /// The snapshot that exists on both volumes during a clone. No ID contains a dot.
 const CLONE_SNAPSHOT: &str = "clone.tmp";
-const MAX_SNAPSHOTS: u32 = 1024;
 const MAX_RECORD: usize = 4096;
 
 /// The content with which a volume was created.

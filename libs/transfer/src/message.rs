@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use minicbor::bytes::ByteArray;
 use minicbor::{Decode, Encode};
+pub use types::limits::MAX_HOPS;
 use types::token::Token;
 use types::{BlockId, BlockOffset, ByteSize, ClusterId, Code, GenStamp, NodeId, StorageId};
 
@@ -12,8 +13,6 @@ use types::{BlockId, BlockOffset, ByteSize, ClusterId, Code, GenStamp, NodeId, S
 pub const MAGIC: [u8; 4] = *b"ASHT";
 /// The protocol version of this implementation. Since version 2, requests carry tokens.
 pub const VERSION: u32 = 2;
-/// The maximum number of hops in a pipeline, including the first.
-pub const MAX_HOPS: usize = 16;
 /// The maximum length of a block. It limits the checksum table of a replica to 4 MiB.
 pub const MAX_BLOCK: ByteSize = ByteSize::gib(4);
 /// The maximum length of the message in a [`Failed`], in bytes.

@@ -20,6 +20,8 @@ pub mod journal;
 mod level;
 pub mod lifecycle;
 #[doc(hidden)]
+pub mod limits;
+#[doc(hidden)]
 pub mod lock;
 #[doc(hidden)]
 pub mod lock_delegation;

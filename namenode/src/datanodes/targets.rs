@@ -40,7 +40,7 @@ impl PlacementRequest<'_> {
 }
 
 /// The maximum pipeline length that clients and datanodes accept. Repair adds any further replicas.
-const MAX_PIPELINE: u8 = 16;
+const MAX_PIPELINE: u8 = types::limits::MAX_HOPS as u8;
 
 /// The error of a placement that found fewer targets than the minimum.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -4,6 +4,7 @@ use namespace::bucket::ObjectCondition;
 use namespace::command::{BlockDone, FileDestination, FileLayout, OwnerAndMode, PathRef, UploadName};
 use namespace::placement;
 use proto::{WireError, v1};
+pub(super) use types::limits::MAX_STORAGES;
 use types::{ByteSize, Code, GenStamp, InodeId, MAX_PATH, StorageId, TrashId};
 
 use super::RequestRefusal;
@@ -12,7 +13,6 @@ use crate::settings::NamenodeSettings;
 
 /// The maximum length of lists that normally have only a few items.
 pub(super) const MAX_SHORT_LIST: usize = 64;
-pub(super) const MAX_STORAGES: usize = 256;
 /// The maximum number of entries in one page of a listing.
 const PAGE: u32 = 1000;
 

@@ -12,6 +12,7 @@ use namespace::query::{BucketSummary, OpenedObject, OpenedVersion, ResolvedAcces
 use namespace::row::Attributes;
 use namespace::version::ObjectVersion;
 use proto::{WireError, v1};
+use types::limits::MAX_SEALED_SECRET;
 use types::{Code, SnapshotId, Timestamp, lifecycle};
 
 use super::fields::{condition, key, label};
@@ -31,8 +32,6 @@ type ReplyResult = v1::reply::Result;
 const MAX_ATTRIBUTES: usize = 64 << 10;
 /// The same limit for an object with a customer key, whose attributes hold a salt for each part.
 const MAX_CUSTOMER_KEY_ATTRIBUTES: usize = 1 << 20;
-/// The maximum size of an access key's sealed secret, in bytes.
-const MAX_SEALED: usize = 1024;
 
 pub(super) fn publish(wire: v1::Publish, settings: &NamenodeSettings) -> Result<Command, RequestRefusal> {
     use v1::publish::Content as Wire;
@@ -142,7 +141,7 @@ pub(super) fn set_bucket_setting(wire: v1::SetBucketSetting) -> Result<Command, 
 
 pub(super) fn put_access_key(wire: v1::PutAccessKey) -> Result<Command, WireError> {
     let wire = wire.key.ok_or(invalid_field("PutAccessKey.key", "is missing"))?;
-    if wire.sealed.len() > MAX_SEALED {
+    if wire.sealed.len() > MAX_SEALED_SECRET {
         return Err(invalid_field("AccessKey.sealed", "is too long"));
     }
     let user = Some(label(wire.user, "AccessKey.user")?).filter(|user| !user.is_empty());

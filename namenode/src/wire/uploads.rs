@@ -5,6 +5,7 @@ use namespace::command::{
 };
 use namespace::query::{PartSummary, UploadItem, UploadPage, UploadPartPage, UploadSummary};
 use proto::{WireError, v1};
+use types::limits::MAX_PART_LIST;
 use types::{ByteSize, InodeId, Timestamp};
 
 use super::fields::condition;
@@ -18,9 +19,7 @@ use crate::wire::keys::source;
 type ReplyResult = v1::reply::Result;
 
 /// The maximum number of parts of one object.
-const MAX_PARTS: usize = 10_000;
-/// The maximum size of the stored part list of an object, in bytes.
-const MAX_PART_LIST: usize = 1 << 20;
+const MAX_PARTS: usize = types::limits::MAX_PARTS as usize;
 
 pub(super) fn create(wire: v1::CreateUpload) -> Result<Command, RequestRefusal> {
     if wire.properties.len() > MAX_XATTR {

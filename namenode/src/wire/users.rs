@@ -8,7 +8,9 @@ use proto::{WireError, v1};
 use types::Timestamp;
 
 use super::fields::label;
-use super::{MAX_GROUPS, fit_page, invalid_field, principal};
+use types::limits::MAX_USER_GROUPS;
+
+use super::{fit_page, invalid_field, principal};
 
 type ReplyResult = v1::reply::Result;
 
@@ -18,7 +20,7 @@ pub(super) fn change(wire: v1::ChangeUser) -> Result<Command, WireError> {
         Order::Add(claimed) => UserEdit::Add { principal: principal(claimed)? },
         Order::Change(v1::change_user::Change { uid, gid, groups, disabled }) => {
             let groups = groups.map(|wire| wire.groups);
-            if groups.as_ref().is_some_and(|groups| groups.len() > MAX_GROUPS) {
+            if groups.as_ref().is_some_and(|groups| groups.len() > MAX_USER_GROUPS) {
                 return Err(invalid_field("ChangeUser.groups", "has more than 1024 items"));
             }
             UserEdit::Change { uid, gid, groups, disabled }
@@ -132,12 +134,13 @@ mod tests {
         let groups = |count| {
             Some(Order::Change(Change { groups: Some(Groups { groups: vec![1; count] }), ..Change::default() }))
         };
-        let oversized_principal = v1::Principal { groups: vec![1; MAX_GROUPS + 1], ..v1::Principal::default() };
+        let oversized_principal = v1::Principal { groups: vec![1; MAX_USER_GROUPS + 1], ..v1::Principal::default() };
         assert!(
             change(wire("ann", None)).is_err() && change(wire("ann", Some(Order::Add(oversized_principal)))).is_err()
         );
         assert!(
-            change(wire("ann", groups(MAX_GROUPS))).is_ok() && change(wire("ann", groups(MAX_GROUPS + 1))).is_err()
+            change(wire("ann", groups(MAX_USER_GROUPS))).is_ok()
+                && change(wire("ann", groups(MAX_USER_GROUPS + 1))).is_err()
         );
         assert!(change(wire(&"a".repeat(1 << 20), groups(1))).is_err());
     }

@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use types::ByteSize;
 pub(crate) use types::MAX_FILE;
+pub(crate) use types::limits::{
+    MAX_EDITS, MAX_PART_LIST, MAX_PARTS, MAX_SNAPSHOTS, MAX_STORAGES, MAX_TARGET, MAX_USER_GROUPS,
+};
 
 /// The maximum replication factor, and the maximum length of a pipeline.
 pub(crate) const MAX_REPLICATION: u8 = 32;
@@ -22,8 +25,6 @@ pub(crate) const MAX_RECLASSIFIED: usize = if cfg!(test) { 3 } else { 4096 };
 pub const MAX_ALLOCATED: usize = 64;
 /// The maximum number of preallocated blocks that a session holds.
 pub const MAX_PENDING: usize = 1024;
-/// The maximum number of edits, and of new blocks, in one command.
-pub(crate) const MAX_EDITS: usize = 1024;
 /// The maximum number of extents that one command joins.
 pub(crate) const MAX_JOINED: usize = 512;
 /// The maximum number of extents that one command removes from a file or moves to another.
@@ -32,13 +33,9 @@ pub(crate) const MAX_EXTENTS: u32 = if cfg!(test) { 5 } else { 10_000 };
 pub(crate) const MAX_CLONED: usize = if cfg!(test) { 3 } else { 4096 };
 /// The maximum number of files that one command concatenates.
 pub(crate) const MAX_CONCATENATED: usize = 10_000;
-/// The maximum number of parts of an object, as in S3.
-pub(crate) const MAX_PARTS: u16 = 10_000;
 /// The maximum number of extents that one command assembles or copies into an object: enough for 5 TiB in 128 MiB
 /// blocks.
 pub(crate) const MAX_OBJECT_EXTENTS: usize = if cfg!(test) { 64 } else { 1 << 16 };
-/// The maximum size of the stored part list of an object, in bytes.
-pub(crate) const MAX_PART_LIST: usize = 1 << 20;
 /// The number of extended attributes that an inode may have regardless of their size.
 pub(crate) const MAX_XATTRS: usize = 128;
 /// The maximum total size of more than [`MAX_XATTRS`] attributes: their values, and their names with a terminator. Linux
@@ -78,11 +75,8 @@ pub(crate) const MAX_NOTED: usize = 1000;
 pub(crate) const RESULT_SLOTS: u64 = 1024;
 /// The maximum link count, as on ext4.
 pub(crate) const MAX_LINKS: u32 = 65_000;
-/// The maximum length of a symbolic link's target, in bytes.
-pub(crate) const MAX_TARGET: usize = 4095;
 /// The maximum length of a client name, host, rack or address, in bytes.
 pub(crate) const MAX_TEXT: usize = 255;
-pub(crate) const MAX_STORAGES: usize = 256;
 /// The maximum number of active jobs.
 pub(crate) const MAX_JOBS: usize = 64;
 /// The number of ended jobs that are kept.
@@ -109,8 +103,6 @@ pub const MAX_IMPORTED: usize = 256;
 pub(crate) const MAX_ID_PROBES: usize = if cfg!(test) { 3 } else { 10_000 };
 /// The maximum number of access keys of one user.
 pub(crate) const MAX_USER_KEYS: usize = if cfg!(test) { 3 } else { 1000 };
-/// The maximum number of supplementary groups of one user.
-pub(crate) const MAX_USER_GROUPS: usize = 1024;
 /// The maximum number of node keys, and of invitations.
 pub(crate) const MAX_NODE_KEYS: usize = if cfg!(test) { 4 } else { 10_000 };
 /// The maximum number of uid ranges that one key may act for.
@@ -121,8 +113,6 @@ pub(crate) const FIRST_DATANODE: u64 = 100;
 pub(crate) const MAX_DELEGATIONS: usize = if cfg!(test) { 4 } else { 512 };
 /// The maximum number of ancestors of a delegated directory.
 pub(crate) const MAX_DELEGATION_DEPTH: usize = 64;
-/// The maximum number of snapshots of one directory.
-pub(crate) const MAX_SNAPSHOTS: u32 = 1024;
 /// The maximum number of snapshot schedules of one directory.
 pub(crate) const MAX_SCHEDULES: usize = 8;
 /// The shortest interval of a snapshot schedule.

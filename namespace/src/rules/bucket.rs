@@ -9,6 +9,7 @@
 //! 5. From level 3 on, whatever is listed is an object: a symbolic link holds its target, and a special file is empty.
 
 use minicbor::{Decode, Encode};
+pub(crate) use types::limits::MAX_KEY;
 use types::{ClusterLevel, InodeId, Path, PathError};
 
 use crate::model::ciphertext::PROPERTIES;
@@ -22,8 +23,6 @@ use crate::rules::access::{self, AccessContext};
 use crate::rules::transaction::Transaction;
 use crate::rules::{resolve, tree, xattr};
 
-/// The maximum length of a key, in bytes, as in S3.
-pub(crate) const MAX_KEY: usize = 1024;
 /// The maximum length of a bucket name.
 pub(crate) const MAX_BUCKET: usize = 63;
 pub(crate) const MIN_BUCKET: usize = 3;

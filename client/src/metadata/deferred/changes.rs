@@ -5,6 +5,7 @@ use proto::v1;
 use proto::v1::op::Kind as Op;
 use proto::v1::reply::Result as Reply;
 use types::acl::Acl;
+use types::limits::MAX_TARGET;
 use types::{InodeId, WATCHED_NAMES};
 
 use super::cache::{CacheMiss, CachedContent, CachedInode, Delegation, DelegationCache, LocalCaller, require};
@@ -14,7 +15,6 @@ use super::footprint::CacheTarget;
 const SETGID: u32 = 0o2000;
 /// The bits of a mode without setuid and setgid.
 const BASIC_MODE_BITS: u32 = 0o1777;
-const MAX_SYMLINK_TARGET: usize = 4095;
 /// The maximum length of a block with a deferred commit. Storing a longer block takes more time than committing it.
 pub(super) const MAX_DEFERRED_BLOCK: u64 = 1 << 20;
 /// The minimum charge of a block against the queue's byte limit, because a session may hold few uncommitted blocks.
@@ -90,7 +90,7 @@ impl LocalChange<'_> {
     }
 
     fn symlink(&mut self, op: &v1::MakeSymlink) -> Result<InodeId, CacheMiss> {
-        require((1..=MAX_SYMLINK_TARGET).contains(&op.target.len()) && !op.target.contains(&0))?;
+        require((1..=MAX_TARGET).contains(&op.target.len()) && !op.target.contains(&0))?;
         let entry = self.entry(op.place.as_ref())?;
         let new_attributes = self.new_inode(&entry, v1::Kind::Symlink, op.ownership)?;
         let new_attributes =

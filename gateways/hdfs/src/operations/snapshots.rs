@@ -1,6 +1,7 @@
 //! Creates, lists and removes snapshots.
 
 use client::Code;
+use types::limits::MAX_SNAPSHOTS;
 
 use super::{Call, paths};
 use crate::protocol::exception::{Exception, ExceptionClass, Result};
@@ -8,9 +9,6 @@ use crate::protocol::messages::{
     Empty, PathAndName, PathRequest, RenameSnapshotRequest, SnapshotDirectories, SnapshotDirectoriesResponse,
     SnapshotDirectory, SnapshotStatus, Snapshots, SnapshotsResponse, TextMessage,
 };
-
-/// The maximum number of snapshots of a directory.
-const MAX_SNAPSHOTS: u32 = 1024;
 
 pub(super) fn snapshot_error(error: client::Error) -> Exception {
     match error.code() {

@@ -22,7 +22,7 @@ use crate::protocol::{condition, version};
 
 /// The minimum size in bytes of every part except the last.
 const MIN_PART_SIZE: u64 = 5 << 20;
-const MAX_PARTS: usize = 10_000;
+const MAX_PARTS: usize = types::limits::MAX_PARTS as usize;
 /// The number of parts fetched from the namenode per query.
 const PAGE_SIZE: u32 = 1000;
 

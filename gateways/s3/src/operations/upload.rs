@@ -27,7 +27,7 @@ use crate::protocol::sse::request::encryption_of;
 use crate::protocol::stored::StoredMetadata as _;
 
 /// The maximum number of parts of an upload, as in S3.
-const MAX_PARTS: i32 = 10_000;
+const MAX_PARTS: i32 = types::limits::MAX_PARTS as i32;
 /// The maximum size of a part in bytes, as in S3.
 const MAX_PART_SIZE: u64 = 5 << 30;
 

@@ -2,16 +2,15 @@
 
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use types::MAX_NAME;
+use types::limits::MAX_KEY;
 
 use crate::protocol::failure::invalid;
 
-/// The maximum length of a key in bytes.
-const MAX_KEY_LEN: usize = 1024;
 pub(crate) const SNAPSHOT_PREFIX: &str = ".snapshot/";
 
 /// Rejects a key that cannot be mapped to a file in its bucket. Keys are never normalized.
 pub(crate) fn check(key: &str) -> S3Result<()> {
-    if key.len() > MAX_KEY_LEN {
+    if key.len() > MAX_KEY {
         return Err(S3Error::new(S3ErrorCode::KeyTooLongError));
     }
     if key.is_empty() {
