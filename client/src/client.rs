@@ -19,7 +19,7 @@ use crate::blocks::preallocated::SpareBlockPool;
 use crate::boxed;
 use crate::metadata::Metadata;
 use crate::metadata::credentials::NamenodeConnector;
-use crate::metadata::login::renewal::Login;
+use crate::metadata::login::Login;
 use crate::model::attributes::Defaults;
 use crate::model::config::{Config, User};
 use crate::model::error::{Error, Fault};

@@ -13,6 +13,7 @@ pub(crate) mod difference;
 pub(crate) mod directory_policy;
 pub(crate) mod event_stream;
 pub(crate) mod feeds;
+mod journal_commit;
 pub(crate) mod leases;
 mod length;
 pub(crate) mod listing;

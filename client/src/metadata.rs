@@ -11,6 +11,7 @@ mod file_keys;
 mod follow;
 pub(crate) mod locked_files;
 pub(crate) mod login;
+pub(crate) mod login_exchange;
 pub(crate) mod open_blocks;
 mod operations;
 pub(crate) mod other_server;

@@ -227,13 +227,30 @@ fn violations(layers: Layers, sources: &Sources) -> Vec<String> {
     }
     let imports = graph.iter().flat_map(|(module, imports)| imports.iter().map(move |import| (*module, import)));
     let file_imports = imports.clone().filter(|(module, _)| !is_index(module)).collect();
-    // A module reaches its children without `crate::` or `super::`, so a cycle through them shows only between top-level modules.
-    problems.extend(find_cycle(file_imports, |module| module).or_else(|| find_cycle(imports.collect(), top_level)));
+    // A module reaches its children without `crate::` or `super::`, so a cycle through them shows only between it and its siblings.
+    let cycle_at = |depth: usize| {
+        let are_siblings = |(module, (name, _)): &(&str, &Import)| {
+            ancestor(module, depth - 1) == ancestor(name, depth - 1) && depth_of(module).min(depth_of(name)) >= depth
+        };
+        find_cycle(imports.clone().filter(are_siblings).collect(), &|module| ancestor(module, depth))
+    };
+    let max_depth = sources.keys().map(|module| depth_of(module)).max().unwrap_or(0);
+    problems.extend(find_cycle(file_imports, &|module| module).or_else(|| (1..=max_depth).find_map(cycle_at)));
     problems
 }
 
+fn depth_of(module: &str) -> usize {
+    module.split('/').count()
+}
+
+/// Returns the first `depth` names of a module's path.
+fn ancestor(module: &str, depth: usize) -> &str {
+    let Some(index) = depth.checked_sub(1) else { return "" };
+    module.match_indices('/').nth(index).map_or(module, |(end, _)| &module[..end])
+}
+
 /// Describes a cycle in the graph of imports, in which `node` maps each module to its node.
-fn find_cycle(mut imports: Vec<(&str, &Import)>, node: fn(&str) -> &str) -> Option<String> {
+fn find_cycle(mut imports: Vec<(&str, &Import)>, node: &dyn Fn(&str) -> &str) -> Option<String> {
     imports.retain(|(module, (name, _))| node(module) != node(name));
     // An import of a node that has no imports left is in no cycle.
     loop {
@@ -291,6 +308,21 @@ fn cycle_through_a_child_module_is_found() {
     assert_eq!(
         violations(&[], &sources),
         ["a cycle: src/datanodes/racks.rs:1 uses wire, src/wire/reply.rs:1 uses datanodes"]
+    );
+}
+
+#[test]
+fn cycle_between_nested_siblings_is_found() {
+    let texts = [
+        ("tasks", "mod coding;\nmod repair;"),
+        ("tasks/coding", "use super::repair::describe;"),
+        ("tasks/repair", "mod stripes;"),
+        ("tasks/repair/stripes", "use crate::tasks::coding::pause;"),
+    ];
+    let sources = texts.map(|(module, text)| (module.to_owned(), text.to_owned())).into();
+    assert_eq!(
+        violations(&[], &sources),
+        ["a cycle: src/tasks/coding.rs:1 uses tasks/repair, src/tasks/repair/stripes.rs:1 uses tasks/coding"]
     );
 }
 

@@ -5,7 +5,7 @@ mod append;
 mod closed_file;
 mod fan_out;
 mod file;
-mod journal;
+pub(super) mod journal;
 mod pipeline;
 mod recovery;
 mod setup_attempts;

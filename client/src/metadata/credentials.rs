@@ -8,7 +8,7 @@ use proto::LocalNamenode;
 use tls::{ConnectError, Credentials, KeyPair, RpcConnector};
 use tonic::transport::{Channel, Endpoint};
 
-use crate::metadata::login::renewal::{Login, LoginError};
+use crate::metadata::login::{Login, LoginError};
 
 /// The connector with the credentials of this process.
 static PROCESS_CONNECTOR: RwLock<NamenodeConnector> = RwLock::new(NamenodeConnector::with_proof(Proof::None));

@@ -6,7 +6,6 @@
 //! 3. Records are read and erased under the lock of their block. Readers get a copy, so none sees a hole or another record.
 
 mod files;
-mod operations;
 mod table;
 
 use std::fs::File;
@@ -31,12 +30,12 @@ use table::{Cleanup, RecordTable};
 /// The containers of one volume.
 #[derive(Debug)]
 pub(super) struct Containers {
-    files: ContainerFiles,
+    pub(super) files: ContainerFiles,
     table: Mutex<RecordTable>,
     /// Whether the file system supports containers. `None` while the probe fails, as on a full disk.
     is_supported: Mutex<Option<bool>>,
     /// Whether the cluster's level and the settings allow new records.
-    is_allowed: AtomicBool,
+    pub(super) is_allowed: AtomicBool,
 }
 
 impl Containers {
@@ -68,11 +67,11 @@ impl Containers {
         Ok(())
     }
 
-    fn table(&self) -> MutexGuard<'_, RecordTable> {
+    pub(super) fn table(&self) -> MutexGuard<'_, RecordTable> {
         self.table.lock()
     }
 
-    fn clean_up(&self, table: &mut RecordTable, id: u64) {
+    pub(super) fn clean_up(&self, table: &mut RecordTable, id: u64) {
         match table.cleanup(id) {
             Some(Cleanup::WriteIndex(entries)) => self.files.write_index(id, &entries),
             Some(Cleanup::Remove) => self.files.remove(id),
@@ -123,7 +122,7 @@ impl Containers {
     }
 
     /// Reads the first `bytes` of a record. If it has been erased, removes it from the table and returns `None`.
-    fn read(&self, entry: IndexEntry, bytes: usize) -> Result<Option<(ReplicaHeader, Vec<u8>)>, StoreError> {
+    pub(super) fn read(&self, entry: IndexEntry, bytes: usize) -> Result<Option<(ReplicaHeader, Vec<u8>)>, StoreError> {
         let record = self.read_entry(entry, bytes)?;
         if record.is_none() {
             self.forget(entry);

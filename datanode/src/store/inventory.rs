@@ -5,8 +5,6 @@
 //! 2. Every change is numbered, and stays in the change log until a leader acknowledges it. On overflow the oldest
 //!    changes are dropped, which the leader detects from the gap in the numbers.
 
-mod operations;
-
 use std::collections::VecDeque;
 
 use nonpoison::{Mutex, MutexGuard};
@@ -18,19 +16,19 @@ use crate::identity::VolumeUsage;
 /// The capacity of the change log. A leader that has missed changes compares the whole volume.
 const MAX_LOG: usize = 1 << 16;
 /// The number of attempts to count a bucket that changes concurrently.
-const ATTEMPTS: usize = 8;
+pub(super) const ATTEMPTS: usize = 8;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-struct InventoryBucket {
-    digest: Digest,
-    replicas: i64,
-    bytes: i64,
+pub(super) struct InventoryBucket {
+    pub(super) digest: Digest,
+    pub(super) replicas: i64,
+    pub(super) bytes: i64,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
-struct BucketState {
-    sum: InventoryBucket,
-    counted: bool,
+pub(super) struct BucketState {
+    pub(super) sum: InventoryBucket,
+    pub(super) counted: bool,
     /// The number of changes in progress.
     in_progress: u32,
     /// A counter that increases at the start and at the end of each change.
@@ -38,17 +36,17 @@ struct BucketState {
 }
 
 #[derive(Debug)]
-struct InventoryState {
-    buckets: Vec<BucketState>,
+pub(super) struct InventoryState {
+    pub(super) buckets: Vec<BucketState>,
     /// The number of buckets that have not been counted yet.
-    uncounted: usize,
+    pub(super) uncounted: usize,
     /// The usage that the previous process has saved.
     saved_usage: Option<VolumeUsage>,
     /// The net change since the volume was opened.
     net_change: InventoryBucket,
     /// The number of the first change in `log`.
-    first: u64,
-    log: VecDeque<ReplicaChange>,
+    pub(super) first: u64,
+    pub(super) log: VecDeque<ReplicaChange>,
 }
 
 #[derive(Debug)]
@@ -86,7 +84,7 @@ impl VolumeInventory {
         }))
     }
 
-    fn inventory_state(&self) -> MutexGuard<'_, InventoryState> {
+    pub(super) fn inventory_state(&self) -> MutexGuard<'_, InventoryState> {
         self.0.lock()
     }
 
@@ -106,14 +104,14 @@ impl VolumeInventory {
     }
 
     /// Returns the change counter of the bucket, or `None` while a change is in progress.
-    fn begin_count(&self, bucket: Bucket) -> Option<u64> {
+    pub(super) fn begin_count(&self, bucket: Bucket) -> Option<u64> {
         let state = self.inventory_state().buckets[bucket.index()];
         (state.in_progress == 0).then_some(state.changes)
     }
 
     /// Stores a count. Returns whether it differs from the known summary, and the number of missing replicas. Returns
     /// `None` if the bucket has changed since the count began (invariant 1).
-    fn end_count(&self, bucket: Bucket, changes_at_start: u64, sum: InventoryBucket) -> Option<(bool, u64)> {
+    pub(super) fn end_count(&self, bucket: Bucket, changes_at_start: u64, sum: InventoryBucket) -> Option<(bool, u64)> {
         let mut inventory_state = self.inventory_state();
         let state = &mut inventory_state.buckets[bucket.index()];
         if state.in_progress > 0 || state.changes != changes_at_start {
@@ -143,13 +141,13 @@ impl InventoryState {
     }
 
     /// Appends a change unless an equal one is still unacknowledged.
-    fn push_unique(&mut self, delta: ReplicaChange) {
+    pub(super) fn push_unique(&mut self, delta: ReplicaChange) {
         if !self.log.contains(&delta) {
             self.push(delta);
         }
     }
 
-    fn usage(&self) -> VolumeUsage {
+    pub(super) fn usage(&self) -> VolumeUsage {
         let sums = self.buckets.iter().map(|state| state.sum);
         let total_summary = sums.fold(InventoryBucket::default(), |total, sum| InventoryBucket {
             digest: total.digest,

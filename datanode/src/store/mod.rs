@@ -12,6 +12,7 @@
 
 mod append;
 mod containers;
+mod counting;
 mod deleted;
 mod descriptions;
 mod directories;
@@ -21,12 +22,15 @@ mod inventory;
 mod journal;
 mod prefix;
 mod read;
+mod records;
 mod recovery;
 mod replacement;
 mod scrub;
+mod scrub_passes;
 mod scrubbing;
 mod slots;
 mod takeover;
+mod test_writes;
 mod verify;
 mod volume;
 mod write;

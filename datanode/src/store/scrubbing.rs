@@ -1,7 +1,5 @@
 //! The scrub state of a volume, which the scrubber shares with scrub requests and heartbeat reports.
 
-mod operations;
-
 use std::collections::VecDeque;
 use std::fs;
 use std::io;
@@ -17,14 +15,14 @@ use super::scrub::ScrubRecord;
 use crate::identity::{self, SCRUB_FILE};
 
 /// The capacity of the queue of suspect replicas. Further suspects wait for the regular round.
-const MAX_SUSPECTS: usize = 1024;
+pub(super) const MAX_SUSPECTS: usize = 1024;
 
 #[derive(Debug)]
 pub(super) struct ScrubState {
-    record: Mutex<ScrubRecord>,
-    suspects: Mutex<VecDeque<(BlockId, GenStamp)>>,
+    pub(super) record: Mutex<ScrubRecord>,
+    pub(super) suspects: Mutex<VecDeque<(BlockId, GenStamp)>>,
     /// Notified when there is a new suspect or a requested pass.
-    wakeup: Notify,
+    pub(super) wakeup: Notify,
 }
 
 /// The scrub progress of a volume.
@@ -66,7 +64,7 @@ pub(super) fn load_record(root: &Path, storage: StorageId) -> ScrubRecord {
     }
 }
 
-fn timestamp(time: SystemTime) -> Timestamp {
+pub(super) fn timestamp(time: SystemTime) -> Timestamp {
     let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
     Timestamp::from_nanos(u64::try_from(since_epoch.as_nanos()).unwrap_or(u64::MAX))
 }
@@ -76,11 +74,11 @@ impl ScrubState {
         Self { record: Mutex::new(record), suspects: Mutex::default(), wakeup: Notify::new() }
     }
 
-    fn record(&self) -> MutexGuard<'_, ScrubRecord> {
+    pub(super) fn record(&self) -> MutexGuard<'_, ScrubRecord> {
         self.record.lock()
     }
 
-    fn suspects(&self) -> MutexGuard<'_, VecDeque<(BlockId, GenStamp)>> {
+    pub(super) fn suspects(&self) -> MutexGuard<'_, VecDeque<(BlockId, GenStamp)>> {
         self.suspects.lock()
     }
 }

@@ -1,7 +1,5 @@
 //! A periodic test write, which finds disks that hang or refuse new files although they have free space.
 
-mod operations;
-
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::Path;
@@ -9,20 +7,20 @@ use std::time::{Duration, Instant};
 
 use nonpoison::{Mutex, MutexGuard};
 
-const INTERVAL: Duration = Duration::from_secs(60);
+pub(super) const INTERVAL: Duration = Duration::from_secs(60);
 /// The duration of a test write after which the volume counts as stalled.
 const DEADLINE: Duration = Duration::from_secs(10);
-const FILE: &str = "write-check";
+pub(super) const FILE: &str = "write-check";
 
 #[derive(Debug)]
 pub(super) struct WriteCheck(Mutex<CheckState>);
 
 #[derive(Debug)]
-struct CheckState {
-    due: Instant,
-    running_since: Option<Instant>,
+pub(super) struct CheckState {
+    pub(super) due: Instant,
+    pub(super) running_since: Option<Instant>,
     /// The error of the last test write.
-    error: Option<String>,
+    pub(super) error: Option<String>,
 }
 
 impl WriteCheck {
@@ -30,7 +28,7 @@ impl WriteCheck {
         Self(Mutex::new(CheckState { due: Instant::now() + INTERVAL, running_since: None, error: None }))
     }
 
-    fn state(&self) -> MutexGuard<'_, CheckState> {
+    pub(super) fn state(&self) -> MutexGuard<'_, CheckState> {
         self.0.lock()
     }
 
@@ -43,7 +41,7 @@ impl WriteCheck {
     }
 }
 
-fn write_and_remove(path: &Path) -> io::Result<()> {
+pub(super) fn write_and_remove(path: &Path) -> io::Result<()> {
     let mut file = File::create(path)?;
     fs::remove_file(path)?;
     file.write_all(&[1; 4096])?;

@@ -30,6 +30,7 @@ mod restore_status;
 mod rewrites;
 mod session;
 mod status;
+mod stripe_orders;
 mod stripe_status;
 mod successions;
 mod tasks;

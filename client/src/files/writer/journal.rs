@@ -19,19 +19,16 @@ use transfer::DurabilityLevel;
 use types::journal::{MAX_LENGTH, PREAMBLE, RecordHeader, is_valid_range};
 use types::{BlockId, Code, InodeId, SessionId, Timestamp};
 
-use super::StoredBlock;
 use super::allocation::allocate;
 use super::fan_out::FanOut;
 use super::pipeline::{PipelineError, PipelineSettings};
 use crate::blocks::cipher::{BlockEncryptor, StoredBytes, WritableBlock};
 use crate::boxed;
 use crate::client::Client;
-use crate::files::content::{Edit, Written, write_extents};
 use crate::metadata::open_blocks::OpenBlockRegistration;
 use crate::metadata::{Metadata, Scope};
 use crate::model::attributes::Attributes;
 use crate::model::error::{Error, Fault};
-use crate::model::options::ContentOptions;
 use crate::model::place::Place;
 use crate::model::wire;
 
@@ -50,9 +47,9 @@ const FINISH_TIMEOUT: Duration = Duration::from_secs(1);
 /// committing everything and calling [`Self::close`]. Otherwise the leader takes the journal away and replays it.
 #[derive(Debug)]
 pub struct FileJournal {
-    client: Client,
-    block: BlockId,
-    session: SessionId,
+    pub(in crate::files) client: Client,
+    pub(in crate::files) block: BlockId,
+    pub(in crate::files) session: SessionId,
     capacity: u64,
     sender: Mutex<RecordSender>,
     /// The length that every replica has synced. The channel closes when the journal ends.
@@ -255,33 +252,6 @@ impl FileJournal {
         }
     }
 
-    /// Commits edits like [`Client::commit`], with the rights of `writer`, and marks the records before `checkpoint` as committed.
-    ///
-    /// # Errors
-    ///
-    /// Fails with [`Code::LeaseLost`] or [`Code::SessionExpired`] if the leader has taken the journal away. Its durable records are then
-    /// part of the file and must not be written again.
-    pub async fn commit(
-        &self,
-        writer: &Client,
-        (blocks, edits): (Vec<StoredBlock>, &[Edit]),
-        checkpoint: u64,
-        options: ContentOptions,
-    ) -> Result<Attributes, Error> {
-        let inode = self.block.inode();
-        let committed = async {
-            if blocks.iter().any(|block| block.allocation.session != self.session) {
-                return Err(Fault::SessionLost);
-            }
-            let write = write_extents(&inode.into(), &blocks, edits, options)?;
-            let attributes =
-                self::checkpoint(&writer.0.metadata, (self.block, self.session), checkpoint, Some(write)).await?;
-            blocks.into_iter().for_each(|block| block.allocation.mark_committed());
-            Ok(attributes)
-        };
-        committed.await.map_err(|fault| Error::new("write", inode, fault))
-    }
-
     /// Ends the journal and discards its records. The caller must have committed all of them. It does nothing after [`Self::hand_over`].
     pub async fn close(&self) -> Result<(), Error> {
         self.end(false).await
@@ -290,17 +260,6 @@ impl FileJournal {
     /// Ends the journal and leaves its records to the leader, which replays them.
     pub async fn hand_over(&self) -> Result<(), Error> {
         self.end(true).await
-    }
-
-    /// Waits for the replay of a journal that was handed over or taken away, and returns the file as the replay left it.
-    /// [`Written::offset`] is the length of the journal up to which its records are part of the file.
-    ///
-    /// Returns `None` if the cluster does not report that: below level 5, after a day, or if the file is gone or inaccessible.
-    pub async fn replay_outcome(&self) -> Option<Written> {
-        let file = Some(wire::inode(self.block.inode()));
-        let find = Op::FindOutcome(v1::FindOutcome { file, journal: Some(self.block.into()), ..Default::default() });
-        let Reply::Written(written) = self.client.0.metadata.call(find, Scope::Read).await.ok()?.0 else { return None };
-        Some(Written { attributes: wire::attributes(written.attributes?).ok()?, offset: written.offset })
     }
 
     #[boxed(Sync)]
@@ -313,7 +272,7 @@ impl FileJournal {
     }
 }
 
-async fn checkpoint(
+pub(in crate::files) async fn checkpoint(
     metadata: &Metadata,
     (block, session): (BlockId, SessionId),
     checkpoint: u64,

@@ -12,8 +12,8 @@ use tracing::warn;
 use crate::replica::container::{self, IndexEntry, MAX_CONTAINER, PAGE, RecordLocation};
 
 #[derive(Debug)]
-pub(super) struct ContainerFiles {
-    pub(super) directory: PathBuf,
+pub(in crate::store) struct ContainerFiles {
+    pub(in crate::store) directory: PathBuf,
 }
 
 impl ContainerFiles {
@@ -25,7 +25,7 @@ impl ContainerFiles {
         self.path(id).with_extension("index")
     }
 
-    pub(super) fn list(&self) -> io::Result<Vec<u64>> {
+    pub(in crate::store) fn list(&self) -> io::Result<Vec<u64>> {
         let mut ids = Vec::new();
         let entries = match fs::read_dir(&self.directory) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(ids),
@@ -41,7 +41,7 @@ impl ContainerFiles {
     }
 
     /// Creates the directory, and returns whether its file system can punch holes of one page, which deletions require.
-    pub(super) fn prepare(&self) -> io::Result<bool> {
+    pub(in crate::store) fn prepare(&self) -> io::Result<bool> {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
         let path = self.directory.join("probe");
         let file = File::create(&path)?;
@@ -50,22 +50,22 @@ impl ContainerFiles {
         Ok(punch_hole(&file, 0, PAGE).is_ok() && seek(&file, SeekFrom::Data(0)) == Ok(PAGE))
     }
 
-    pub(super) fn create(&self) -> io::Result<u64> {
+    pub(in crate::store) fn create(&self) -> io::Result<u64> {
         let id = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
         File::create_new(self.path(id)).map(|_| id)
     }
 
     /// Opens a container for writing. Each writer needs its own descriptor, because the kernel reports a failed
     /// write-back once to each.
-    pub(super) fn open_to_write(&self, id: u64) -> io::Result<File> {
+    pub(in crate::store) fn open_to_write(&self, id: u64) -> io::Result<File> {
         File::options().write(true).open(self.path(id))
     }
 
-    pub(super) fn open(&self, id: u64) -> io::Result<File> {
+    pub(in crate::store) fn open(&self, id: u64) -> io::Result<File> {
         File::open(self.path(id))
     }
 
-    pub(super) fn erase(&self, location: RecordLocation) -> io::Result<()> {
+    pub(in crate::store) fn erase(&self, location: RecordLocation) -> io::Result<()> {
         match self.open_to_write(location.container) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             file => punch_hole(&file?, location.offset.into(), location.size()),
@@ -73,7 +73,7 @@ impl ContainerFiles {
     }
 
     /// Returns the records of a container that were not erased.
-    pub(super) fn load(&self, id: u64) -> io::Result<Vec<IndexEntry>> {
+    pub(in crate::store) fn load(&self, id: u64) -> io::Result<Vec<IndexEntry>> {
         let file = self.open(id)?;
         if let Some(entries) =
             read_file(&self.index_path(id)).ok().and_then(|bytes| container::decode_index(&bytes, id))
@@ -89,13 +89,13 @@ impl ContainerFiles {
 
     /// Writes the index of a container. Errors are only logged, because a lost or torn index is rebuilt at the next
     /// start.
-    pub(super) fn write_index(&self, id: u64, entries: &[IndexEntry]) {
+    pub(in crate::store) fn write_index(&self, id: u64, entries: &[IndexEntry]) {
         if let Err(error) = fs::write(self.index_path(id), container::encode_index(entries, id)) {
             warn!(directory = %self.directory.display(), %error, "cannot write the index of a container");
         }
     }
 
-    pub(super) fn remove(&self, id: u64) {
+    pub(in crate::store) fn remove(&self, id: u64) {
         for path in [self.index_path(id), self.path(id)] {
             if let Some(error) = fs::remove_file(&path).err().filter(|error| error.kind() != io::ErrorKind::NotFound) {
                 warn!(path = %path.display(), %error, "cannot remove an empty container");

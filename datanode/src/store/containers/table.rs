@@ -8,7 +8,7 @@ use types::{BlockId, GenStamp, InodeId};
 use crate::replica::container::{IndexEntry, MAX_CONTAINER, RecordLocation};
 
 #[derive(Debug, Default)]
-pub(super) struct RecordTable {
+pub(in crate::store) struct RecordTable {
     records: BTreeMap<(Bucket, BlockId, GenStamp), RecordLocation>,
     containers: HashMap<u64, ContainerState>,
     /// The container that is being filled, and the offset of its next record.
@@ -26,33 +26,37 @@ struct ContainerState {
 
 /// The action that is due for a container that accepts no more records.
 #[derive(Debug)]
-pub(super) enum Cleanup {
+pub(in crate::store) enum Cleanup {
     WriteIndex(Vec<IndexEntry>),
     Remove,
 }
 
 impl RecordTable {
-    pub(super) fn get(&self, block: BlockId, generation: GenStamp) -> Option<IndexEntry> {
+    pub(in crate::store) fn get(&self, block: BlockId, generation: GenStamp) -> Option<IndexEntry> {
         let location = *self.records.get(&(Bucket::of(block), block, generation))?;
         Some(IndexEntry { block, generation, location })
     }
 
     /// Lists the replicas of a bucket in order, starting at the block `from`.
-    pub(super) fn list(&self, bucket: Bucket, from: Option<BlockId>) -> impl Iterator<Item = (BlockId, GenStamp)> {
+    pub(in crate::store) fn list(
+        &self,
+        bucket: Bucket,
+        from: Option<BlockId>,
+    ) -> impl Iterator<Item = (BlockId, GenStamp)> {
         let first = (bucket, from.unwrap_or(BlockId::new(InodeId::NONE, 0)), GenStamp::new(0));
         self.records.range(first..).map_while(move |((record_bucket, block, generation), _)| {
             (*record_bucket == bucket).then_some((*block, *generation))
         })
     }
 
-    pub(super) fn insert(&mut self, IndexEntry { block, generation, location }: IndexEntry) {
+    pub(in crate::store) fn insert(&mut self, IndexEntry { block, generation, location }: IndexEntry) {
         let old_location = self.records.insert((Bucket::of(block), block, generation), location);
         assert!(old_location.is_none(), "a replica has one record");
         self.containers.entry(location.container).or_default().records += 1;
     }
 
     /// Removes an entry, unless it has been removed or replaced already.
-    pub(super) fn remove(&mut self, entry: IndexEntry) {
+    pub(in crate::store) fn remove(&mut self, entry: IndexEntry) {
         if self.get(entry.block, entry.generation) == Some(entry) {
             self.records.remove(&(Bucket::of(entry.block), entry.block, entry.generation));
             self.containers.entry(entry.location.container).or_default().records -= 1;
@@ -60,7 +64,7 @@ impl RecordTable {
     }
 
     /// Reserves space in the active container. Returns `None` if there is none or the record does not fit.
-    pub(super) fn reserve(&mut self, length: u32) -> Option<RecordLocation> {
+    pub(in crate::store) fn reserve(&mut self, length: u32) -> Option<RecordLocation> {
         let (container, offset) = self.active?;
         let location =
             Some(RecordLocation { container, offset, length }).filter(|location| location.end() <= MAX_CONTAINER)?;
@@ -70,7 +74,7 @@ impl RecordTable {
     }
 
     /// Ends a reservation. After a failure the container gets no more records: its file may be gone.
-    pub(super) fn release(&mut self, entry: IndexEntry, is_durable: bool) {
+    pub(in crate::store) fn release(&mut self, entry: IndexEntry, is_durable: bool) {
         let container = self.containers.entry(entry.location.container).or_default();
         container.writers -= 1;
         if is_durable {
@@ -82,11 +86,11 @@ impl RecordTable {
     }
 
     /// Makes an empty container the active one, and returns the previous one.
-    pub(super) fn activate(&mut self, container: u64) -> Option<u64> {
+    pub(in crate::store) fn activate(&mut self, container: u64) -> Option<u64> {
         self.active.replace((container, 0)).map(|(previous_id, _)| previous_id)
     }
 
-    pub(super) fn cleanup(&mut self, id: u64) -> Option<Cleanup> {
+    pub(in crate::store) fn cleanup(&mut self, id: u64) -> Option<Cleanup> {
         let container = self.containers.entry(id).or_default();
         if container.writers > 0 || self.active.is_some_and(|(active, _)| active == id) {
             return None;

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
 use namespace::candidates::WorkCandidates;
-use namespace::command::{CommitStripes, PauseTask, TrimStripe};
+use namespace::command::{CommitStripes, TrimStripe};
 use namespace::query;
 use namespace::repair::ClusterFacts;
 use namespace::row::{BlockLocation, BlockRow, BlockState};
@@ -25,23 +25,20 @@ use namespace::view::{View, ViewError};
 use tracing::{debug, error, info, warn};
 use types::{StripeId, Timestamp};
 
-use super::repair::order_descriptions;
 use super::{BackgroundTask, IntervalTimer, LeaderTask, NextStep, POLL_INTERVAL, STEP_TIME};
 use crate::clock::system_time;
 use crate::leader::context::LeaderContext;
 use crate::leader::events::{RoundEvents, StripeResult};
 use crate::leader::session::LeaderSession;
+use crate::leader::stripe_orders::{
+    MAX_RUNNING, checker, deadline, max_running_stripes, order_descriptions, pause_for_wrong_parity,
+};
 use crate::wire::{self, StripeFailure};
 use pass::CodingPass;
 use replacement::{Replacement, ReplacementId, ReplacementState};
 
 /// The pause after a full pass, as a multiple of its work time. The passes in between read only candidates.
 const IDLE_FACTOR: u32 = 20;
-/// The limit on concurrent stripes in a small cluster. A larger one allows one per [`VOLUMES_PER_STRIPE`] volumes.
-const MIN_RUNNING: usize = 4;
-const VOLUMES_PER_STRIPE: usize = 4;
-/// The maximum number of stripes in progress. Their parity must fit into the pending blocks of one session.
-const MAX_RUNNING: usize = namespace::MAX_PENDING / types::storage_class::ErasureCode::MAX_PARITY;
 /// How long the check of a new stripe counts as a verification of its home replicas.
 const DESCRIPTION_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -105,6 +102,8 @@ impl LeaderTask for Coding {
             self.replacements.insert(self.next_replacement, replacement);
             self.planned.extend(plans.into_iter().map(|plan| (plan, Some(self.next_replacement))));
         }
+        // Results come before the timeouts, so that a stripe which has just finished is not abandoned. Both free the slots in which
+        // the stripes that the scan plans then begin.
         self.take_results(ctx, events, &facts)?;
         self.expire(ctx, &facts);
         let is_scanning = self.scan(ctx, &facts)?;
@@ -446,28 +445,4 @@ fn data_columns(
         columns.push(Column { home: *home, blocks });
     }
     Ok(Some(columns))
-}
-
-/// Returns the number of stripes that are encoded or checked at a time.
-pub(super) fn max_running_stripes(facts: &ClusterFacts) -> usize {
-    (facts.members.len() / VOLUMES_PER_STRIPE).clamp(MIN_RUNNING, MAX_RUNNING)
-}
-
-/// Returns the volume whose datanode checks a stripe. It holds a column, and is not the encoder's.
-pub(super) fn checker(stripe: &Stripe) -> BlockLocation {
-    stripe.parity().get(1).unwrap_or(&stripe.data()[0]).home
-}
-
-/// Counts a parity mismatch and pauses the task (invariant 2). A committed stripe is also marked for retirement.
-pub(super) fn pause_for_wrong_parity(ctx: &LeaderContext, committed: Option<StripeId>) {
-    ctx.status.stripes.record_mismatch(committed);
-    let by = "the leader, because of wrong parity".to_owned();
-    ctx.propose(vec![PauseTask { task: BackgroundTask::Coding, paused: true, by }.into()]);
-}
-
-/// Returns the deadline of an order. It allows for the datanode sharing its rate among several stripes.
-pub(super) fn deadline(ctx: &LeaderContext, stripe: &Stripe) -> Instant {
-    let bytes = MIN_RUNNING as u64 * stripe.code.width() as u64 * stripe.column_length.get();
-    let paced = Duration::from_secs(bytes.checked_div(ctx.settings.coding.coding_rate.get()).unwrap_or(0));
-    Instant::now() + ctx.settings.repair.copy_timeout + paced
 }

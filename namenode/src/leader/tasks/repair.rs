@@ -35,7 +35,6 @@ pub(super) use copies::{CopyOrder, order_copy};
 use planner::{RepairPlanner, RepairRound};
 use scan::{Scan, ScanKind};
 use schedule::ScanSchedule;
-pub(super) use stripes::order_descriptions;
 
 /// The background task that repairs blocks and stripes.
 pub(super) struct Repair {

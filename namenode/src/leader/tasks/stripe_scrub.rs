@@ -12,10 +12,10 @@ use namespace::view::ViewError;
 use tracing::{error, warn};
 use types::{BlockId, ByteSize, JobId, StripeId, count};
 
-use super::coding::{checker, deadline, max_running_stripes, pause_for_wrong_parity};
 use crate::leader::context::LeaderContext;
 use crate::leader::events::{RoundEvents, StripeResult};
 use crate::leader::job_progress::{JobOutcome, JobProgress};
+use crate::leader::stripe_orders::{checker, deadline, max_running_stripes, pause_for_wrong_parity};
 use crate::wire::{self, StripeFailure};
 
 /// The number of rows read per step.

@@ -17,10 +17,11 @@ use types::{BlockId, StripeId};
 use super::backlog::RepairBacklog;
 use super::copies::{CopyOrder, MediumMoves, order_copy};
 use super::last_resort::{LastResort, verify_damaged};
-use super::stripes::{StripeRepair, order_descriptions};
+use super::stripes::StripeRepair;
 use super::verification::Verifications;
 use crate::leader::context::LeaderContext;
 use crate::leader::events::RoundEvents;
+use crate::leader::stripe_orders::order_descriptions;
 
 /// The seed for choosing the targets of copies. Its value is arbitrary.
 const SEED: u64 = 0x5ca4_0b1c;

@@ -19,9 +19,9 @@ use super::copies::{CopyOrder, order_copy};
 use super::verification::Verifications;
 use crate::leader::context::LeaderContext;
 use crate::leader::events::StripeResult;
+use crate::leader::stripe_orders::pause_for_wrong_parity;
 use crate::leader::successions::Succession;
 use crate::leader::tasks::BackgroundTask;
-use crate::leader::tasks::coding::pause_for_wrong_parity;
 use crate::wire::{self, StripeFailure};
 
 /// The number of slots in a small cluster. A larger one has one per [`VOLUMES_PER_SLOT`] volumes.
@@ -262,13 +262,6 @@ impl StripeRepair {
         }
         ctx.metrics.task_failed("encode");
         None
-    }
-}
-
-/// Orders the descriptions that the parity of a stripe lacks.
-pub(in crate::leader) fn order_descriptions(ctx: &LeaderContext, stripe: &Stripe, facts: &ClusterFacts) {
-    for (parity, home) in stripe.undescribed().filter(|(_, home)| facts.live(home).is_some()) {
-        ctx.status.orders.describe(parity, home, || wire::describe_order(stripe, parity, home));
     }
 }
 

@@ -22,7 +22,7 @@ impl Volume {
     }
 
     /// Durably stores a replica that consists of one packet. Returns the size of its record in bytes.
-    pub(in crate::store) fn store_record(&self, header: &ReplicaHeader, packet: &Packet) -> Result<u64, StoreError> {
+    pub(super) fn store_record(&self, header: &ReplicaHeader, packet: &Packet) -> Result<u64, StoreError> {
         let location = self.reserve_record(packet.data.len() as u32)?;
         let write = || {
             let write_error = |error| self.write_failed("writing to a container", error);
@@ -55,7 +55,7 @@ impl Volume {
     }
 
     /// Copies a record to a durable file in `writing/`, where it can be truncated and resumed.
-    pub(in crate::store) fn unpack_record(&self, entry: IndexEntry) -> Result<(), StoreError> {
+    pub(super) fn unpack_record(&self, entry: IndexEntry) -> Result<(), StoreError> {
         let contents = self.containers.read(entry, entry.location.size() as usize)?;
         let (header, record) = contents.ok_or(StoreError::NoSuchReplica { reason: "its record is missing" })?;
         let layout = ReplicaLayout::new(header.max_length);
