@@ -203,6 +203,7 @@ pub(crate) struct DatanodeRegistry {
     repair_after: Duration,
     rebuild_delay: Duration,
     pub(crate) tokens: TokenSigner,
+    /// The encryption keys. The location of a block carries its key, as it does its token.
     pub(crate) keyring: Arc<Keyring>,
     hold_down: Duration,
     policy: Policy,

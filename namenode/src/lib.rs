@@ -4,7 +4,7 @@
 //! is proposed. The threads of `raft` replicate it and apply it to the state (`store`), and the reply returns the same
 //! way. A query (`queries`) waits until this member has confirmed its leadership or has reached the leader's read
 //! index, and then runs in `readers`. Under a read lease, the stream answers small queries itself.
-//! Background work is in `leader`.
+//! The background tasks of the leader are in `leader`, and `rpc::background` starts the loops that every member runs.
 //!
 //! Invariants, cited by tests:
 //! 1. An acknowledged update is on the disks of a majority, and survives the loss of any minority.
@@ -57,7 +57,6 @@ use tokio_util::sync::DropGuard;
 use tokio_util::task::TaskTracker;
 use tracing::{info, warn};
 
-use crate::datanodes::racks;
 use crate::member::failure::FailureReporter;
 use crate::metrics::NamenodeMetrics;
 use crate::rpc::parts::ServiceLifetime;
@@ -150,11 +149,7 @@ impl Namenode {
         };
         let (service, threads, queues) = receiver.await.map_err(std::io::Error::other)??;
         rpc::connect(&service, queues);
-        tasks.spawn(racks::refresh(
-            Arc::clone(&service.datanodes.racks),
-            service.member.config.settings.datanodes.rack_interval,
-            stop.clone(),
-        ));
+        rpc::background::start(&service);
         let node = service.member.config.settings.member.node;
         let cluster = service.member.config.cluster;
         let reporter = failures.clone();

@@ -23,7 +23,7 @@ impl Probe {
         service.metrics.observed.clients_with_kept_writes.set(i64::try_from(kept_writes).unwrap_or(i64::MAX));
         service.metrics.observed.probe_interval.set(service.clients.watches.probe_interval().as_secs_f64());
         service.metrics.sign_on.observe(service.sign_on.status(), service.state.raft.leadership().serving);
-        service.metrics.keyring.observe(&service.datanodes.keyring.status());
+        service.metrics.keyring.observe(&service.keyring.status());
         let reader = Arc::clone(&service);
         let observe = move || {
             let gauges = &reader.metrics.observed;

@@ -5,6 +5,7 @@
 
 pub(crate) mod access;
 mod admin;
+pub(crate) mod background;
 mod backup;
 mod balance;
 mod classes;
@@ -62,12 +63,12 @@ use tonic::transport::Server;
 use types::Timestamp;
 
 use crate::datanodes::DatanodeRegistry;
+use crate::keyring::Keyring;
 use crate::leader::{LeaderEvent, LeaderStatus};
 use crate::member::failure::FailureReporter;
 use crate::metrics::NamenodeMetrics;
 use crate::queue::Sender;
 use crate::state::raft::{EntryRequests, NewPeerQueues, ProposalResults, RaftRefusal, SnapshotFetch};
-use crate::state::scrub;
 
 pub(crate) use access::{AccessControl, trusted_users};
 pub(crate) use local::LocalEndpoint;
@@ -91,6 +92,7 @@ pub(crate) struct ServiceContext {
     pub(crate) state: ReplicatedState,
     pub(crate) clients: ConnectedClients,
     pub(crate) sign_on: SignOnState,
+    pub(crate) keyring: Arc<Keyring>,
     pub(crate) datanodes: Arc<DatanodeRegistry>,
     /// The status of the background tasks; empty unless this member leads.
     pub(crate) leader: Arc<LeaderStatus>,
@@ -183,11 +185,6 @@ pub(crate) async fn serve(
         .max_encoding_message_size(limit);
     let sign_on =
         SignOnServer::new(sign_on::SignOnService(service.clone())).max_decoding_message_size(sign_on::MAX_REQUEST);
-    service.lifetime.tasks.spawn(sign_on::run(service.clone()));
-    service.lifetime.tasks.spawn(named_keys::run(service.clone()));
-    let scrub = scrub::run(service.state.store.clone(), service.lifetime.tasks.clone());
-    service.lifetime.tasks.spawn(stop.clone().run_until_cancelled_owned(scrub));
-    service.lifetime.tasks.spawn(stop.clone().run_until_cancelled_owned(ranking::run(service.clone())));
     let admin = AdminServer::new(admin::AdminService(service)).max_encoding_message_size(limit);
     Server::builder()
         .initial_stream_window_size(STREAM_WINDOW)

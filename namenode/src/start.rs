@@ -191,6 +191,7 @@ pub(crate) fn open(
             next_stream: AtomicU64::new(1),
         },
         sign_on,
+        keyring: datanodes.keyring.clone(),
         datanodes,
         leader: status,
         events,

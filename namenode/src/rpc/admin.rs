@@ -66,7 +66,7 @@ impl v1::admin_server::Admin for AdminService {
         let is_leader = self.0.state.raft.leadership().serving;
         let mut reply = v1::DescribeReply { settings, capacity, free, rack_map_problem, stopped, ..Default::default() };
         reply.level = self.0.state.progress.level.get().get();
-        reply.keyring = Some(self.0.datanodes.keyring.status());
+        reply.keyring = Some(self.0.keyring.status());
         if is_leader {
             [reply.crowded_blocks, reply.exposed_blocks] = self.0.leader.redundancy.crowded_and_exposed();
             reply.silent_members = self.0.member.roster.unresponsive(Instant::now());

@@ -40,7 +40,7 @@ pub(super) fn start(service: &Arc<ServiceContext>, any_member: bool) -> Result<C
     service.clone().lifetime.tasks.spawn(async move {
         let started = service.now();
         record_backup(&service, None).await;
-        let mut master_keys = service.datanodes.keyring.table().master_keys();
+        let mut master_keys = service.keyring.table().master_keys();
         let timeout =
             CHECKPOINT_TIMEOUT + Duration::from_secs(service.state.progress.state_bytes.get() / MIN_READ_RATE);
         let checkpoint = tokio::select! {
@@ -51,7 +51,7 @@ pub(super) fn start(service: &Arc<ServiceContext>, any_member: bool) -> Result<C
             Ok(Err(reason)) => Err(format!("the state of this namenode is damaged; see ashlar admin doctor: {reason}")),
             Ok(Ok(export)) => {
                 // A rewrap may have run while the checkpoint was created.
-                master_keys.extend(service.datanodes.keyring.table().master_keys());
+                master_keys.extend(service.keyring.table().master_keys());
                 let master_keys = master_keys.into_iter().collect();
                 let sender_service = service.clone();
                 let chunks = chunks.clone();

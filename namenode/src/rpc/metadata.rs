@@ -290,7 +290,7 @@ impl ClientStream {
         let level = self.service.state.progress.level.get().get();
         let ranges = self.identity.requester.acts_for().iter();
         let acts_for = ranges.map(|range| v1::UidRange { first: range.first, last: range.last }).collect();
-        let may_encrypt = self.service.datanodes.keyring.may_encrypt();
+        let may_encrypt = self.service.keyring.may_encrypt();
         let welcome = v1::Welcome { cluster, term: self.term, defaults: Some(defaults), level, acts_for, may_encrypt };
         self.send(v1::ReplyBatch { welcome: Some(welcome), ..Default::default() }).await?;
         self.handle_batch(batch.ops).await

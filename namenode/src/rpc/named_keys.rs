@@ -31,12 +31,12 @@ const MAX_PAUSE: Duration = Duration::from_secs(5);
 /// Creates the default key, and refreshes the keyring until the namenode stops.
 pub(super) async fn run(service: Arc<ServiceContext>) {
     let settings = &service.member.config.settings.keys.encryption;
-    let refresh = service.datanodes.keyring.keep_refreshing(settings.clone().unwrap_or_default().refresh_interval);
+    let refresh = service.keyring.keep_refreshing(settings.clone().unwrap_or_default().refresh_interval);
     service.lifetime.stop.run_until_cancelled(futures::future::join(refresh, create_default_key(&service))).await;
 }
 
 async fn create_default_key(service: &ServiceContext) {
-    let keyring = &service.datanodes.keyring;
+    let keyring = &service.keyring;
     let mut pause = MIN_PAUSE;
     while keyring.master_keys.current().is_ok() && keyring.table().find(DEFAULT_KEY).is_none() {
         let mut problem = None;
@@ -60,7 +60,7 @@ async fn create_default_key(service: &ServiceContext) {
 }
 
 pub(super) fn list(service: &ServiceContext) -> v1::ListNamedKeysReply {
-    let table = service.datanodes.keyring.table();
+    let table = service.keyring.table();
     v1::ListNamedKeysReply { keys: table.keys.values().map(|row| messages::named_key(row, &table)).collect() }
 }
 
@@ -77,7 +77,7 @@ pub(super) async fn change(
     let result = apply_change(service, &name, change, token).await;
     let absent_members = service.audit_operator(from, by.clone(), operation, subject, result).await?;
     info!(operation, name, by, "encryption key changed");
-    let table = service.datanodes.keyring.table();
+    let table = service.keyring.table();
     Ok(v1::ChangeNamedKeyReply { key: table.find(&name).map(|row| messages::named_key(row, &table)), absent_members })
 }
 
@@ -107,7 +107,7 @@ pub(super) async fn rewrap(
     let from = RpcPeer::source_of(&request);
     let by = jobs::operator_name(request.into_inner().by)?;
     let result = wrapping::rewrap(service).await;
-    let subject = service.datanodes.keyring.master_keys.current().unwrap_or_default().to_owned();
+    let subject = service.keyring.master_keys.current().unwrap_or_default().to_owned();
     service.audit_operator(from, by, "RewrapEncryptionKeys", subject, result).await
 }
 
@@ -127,7 +127,7 @@ fn require_writable(service: &ServiceContext) -> Result<(), Status> {
 
 /// Waits until no other request adds, rewraps or removes versions.
 async fn begin_change(service: &ServiceContext) -> Result<SemaphorePermit<'_>, Status> {
-    let permit = service.datanodes.keyring.changes.acquire().await.expect("the semaphore is never closed");
+    let permit = service.keyring.changes.acquire().await.expect("the semaphore is never closed");
     require_keys(service)?;
     require_writable(service)?;
     Ok(permit)
@@ -135,7 +135,7 @@ async fn begin_change(service: &ServiceContext) -> Result<SemaphorePermit<'_>, S
 
 fn find(service: &ServiceContext, name: &str) -> Result<NamedKeyRow, Status> {
     named_key::check_name(name).map_err(invalid)?;
-    let row = service.datanodes.keyring.table().find(name).cloned();
+    let row = service.keyring.table().find(name).cloned();
     row.ok_or_else(|| Status::not_found(format!("unknown encryption key {name}; see ashlar admin encryption ls")))
 }
 

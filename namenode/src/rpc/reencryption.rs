@@ -78,7 +78,7 @@ fn prepare(
     let guard = service.state.store.state();
     let state = guard.snapshot();
     let walk = FileWalk::new(&state, place).map_err(query_status)?;
-    let key = key_name.map(|name| VersionedKey::named(&state, &*service.datanodes.keyring, name));
+    let key = key_name.map(|name| VersionedKey::named(&state, &*service.keyring, name));
     Ok((walk, key.transpose().map_err(query_status)?.map(|active| active.key)))
 }
 

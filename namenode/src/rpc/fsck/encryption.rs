@@ -22,7 +22,7 @@ pub(super) fn check(
     let Some(mut check) = EncryptionCheck::new(state, place).map_err(query_status)? else { return Ok(()) };
     let mut last_sent = Instant::now();
     while !check.is_done() {
-        let defects = check.step(state, &*service.datanodes.keyring).map_err(query_status)?;
+        let defects = check.step(state, &*service.keyring).map_err(query_status)?;
         if !defects.is_empty() || last_sent.elapsed() >= PROGRESS_INTERVAL {
             let encryption = defects.into_iter().map(defect_to_wire).collect();
             send(service, batches, v1::FsckBatch { encryption, ..batch(Vec::new(), FsckProgress::default(), false) })?;

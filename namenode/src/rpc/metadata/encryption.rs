@@ -29,7 +29,7 @@ impl ClientStream {
     /// Returns the inputs for the choice of an operation's key, or `None` if no key can apply.
     pub(super) fn key_options(&self, kind: Option<&Kind>) -> Result<Option<KeyOptions>, WireError> {
         let has_keys =
-            self.service.datanodes.keyring.may_encrypt() && self.service.state.progress.level.get() >= named_key::SINCE;
+            self.service.keyring.may_encrypt() && self.service.state.progress.level.get() >= named_key::SINCE;
         let kind = kind.filter(|kind| has_keys || wire::chosen_key(kind).is_some());
         kind.map(|kind| wire::key_options(kind, self.supports_encryption())).transpose()
     }
@@ -38,7 +38,7 @@ impl ClientStream {
     pub(super) fn encrypt(&self, request: &mut Request, options: &KeyOptions) -> Result<(), Box<v1::Error>> {
         // A snapshot, because a lookup reads several rows that must agree.
         let state = self.service.state.store.state();
-        let keyring = &*self.service.datanodes.keyring;
+        let keyring = &*self.service.keyring;
         request_encryption::encrypt(&state.snapshot(), keyring, request, options, random_salt).map_err(|error| {
             Box::new(match error {
                 QueryError::Refused(error) => wire::refusal(&error),

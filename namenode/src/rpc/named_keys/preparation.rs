@@ -33,7 +33,7 @@ pub(in crate::rpc) async fn prepare(
     let decode = |v1::WrappedKeyVersion { key, version, ciphertext }| {
         ((KeyId::new(key), version), WrappedSecret { master_key: master_key.clone(), ciphertext })
     };
-    let result = service.datanodes.keyring.prepare(&master_key, versions.into_iter().map(decode).collect()).await;
+    let result = service.keyring.prepare(&master_key, versions.into_iter().map(decode).collect()).await;
     v1::PrepareKeysReply { error: result.err().map(|error| error.to_string()).unwrap_or_default() }
 }
 
@@ -47,7 +47,7 @@ pub(super) async fn prepare_all(
         version: *version,
         ciphertext: wrapped.ciphertext.clone(),
     };
-    let master_key = service.datanodes.keyring.master_keys.current().map_err(conflict)?.to_owned();
+    let master_key = service.keyring.master_keys.current().map_err(conflict)?.to_owned();
     let request = v1::PrepareKeysRequest { master_key, versions: versions.iter().map(encode).collect() };
     let members: Vec<_> = service.member.roster.group().members.iter().map(|member| member.node).collect();
     let calls: Vec<_> = members.iter().map(|node| prepare_member(service, *node, request.clone())).collect();

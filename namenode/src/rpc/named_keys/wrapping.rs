@@ -21,7 +21,7 @@ pub(super) async fn create(
     token: u64,
 ) -> Result<Vec<u64>, Status> {
     let _permit = begin_change(service).await?;
-    let table = service.datanodes.keyring.table();
+    let table = service.keyring.table();
     let name = name.to_owned();
     match table.find(&name) {
         Some(row) if is_retry(service, row.id, token) => Ok(Vec::new()),
@@ -46,7 +46,7 @@ pub(super) async fn rotate(service: &ServiceContext, name: &str, token: u64) -> 
 }
 
 fn is_retry(service: &ServiceContext, key: KeyId, token: u64) -> bool {
-    token != 0 && service.datanodes.keyring.table().versions_of(key).any(|(_, row)| row.token == token)
+    token != 0 && service.keyring.table().versions_of(key).any(|(_, row)| row.token == token)
 }
 
 /// Generates a secret, and proposes the command that stores it.
@@ -58,8 +58,7 @@ async fn add_version(
     require_available(service)?;
     let mut secret = [0; KEY_LENGTH];
     getrandom::fill(&mut secret).map_err(|error| Status::internal(format!("no source of randomness: {error}")))?;
-    let mut versions =
-        service.datanodes.keyring.wrap(&[(id, KeySecret::from_bytes(secret))]).await.map_err(conflict)?;
+    let mut versions = service.keyring.wrap(&[(id, KeySecret::from_bytes(secret))]).await.map_err(conflict)?;
     let absent_members = prepare_all(service, &versions).await;
     require_keys(service)?;
     let absent_members = absent_members?;
@@ -72,7 +71,7 @@ async fn add_version(
 pub(super) async fn rewrap(service: &ServiceContext) -> Result<v1::RewrapKeysReply, Status> {
     let _permit = begin_change(service).await?;
     require_available(service)?;
-    let keyring = &service.datanodes.keyring;
+    let keyring = &service.keyring;
     let master_key = keyring.master_keys.current().map_err(conflict)?.to_owned();
     let mut secrets = Vec::new();
     let mut skipped_key = None;
@@ -102,7 +101,7 @@ pub(super) async fn rewrap(service: &ServiceContext) -> Result<v1::RewrapKeysRep
 
 /// Fails while an enabled key is unavailable. The master key may be a wrong one, which the operator is about to discard.
 fn require_available(service: &ServiceContext) -> Result<(), Status> {
-    let status = service.datanodes.keyring.status();
+    let status = service.keyring.status();
     match status.unavailable_keys.first() {
         Some(name) => Err(conflict(format!(
             "the encryption key {name} is unavailable: {}; repair that first, or disable the key",

@@ -121,7 +121,7 @@ impl<'a> FileGroup<'a> {
     fn examine(&self, UnfinishedFile { file, rounds, failure, .. }: &UnfinishedFile) -> Result<FileVerdict, ViewError> {
         let guard = self.service.state.store.state();
         let state = guard.snapshot();
-        let secrets = &*self.service.datanodes.keyring;
+        let secrets = &*self.service.keyring;
         let Some(ciphers) = FileCiphers::load(&state, file.inode)? else { return Ok(FileVerdict::Removed) };
         let Some(key) = self.key.or(file.directory_key).or(ciphers.key) else { return Ok(FileVerdict::Keyless) };
         // A file under a disabled key must not get another one, which would make it accessible.
@@ -149,7 +149,7 @@ impl<'a> FileGroup<'a> {
         let mut changing = Vec::new();
         for FileRound { state, target, .. } in files {
             let guard = service.state.store.state();
-            let secrets = &*service.datanodes.keyring;
+            let secrets = &*service.keyring;
             match set_file_key(&guard.snapshot(), secrets, state.file.inode, target.key, random_salt()) {
                 Ok(None) => {}
                 Ok(Some(command)) => {
