@@ -8,25 +8,22 @@ use std::ffi::OsStr;
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use fuser::{
-    AccessFlags, BsdFileFlags, CopyFileRangeFlags, Errno, FileHandle, FileType, FopenFlags, INodeNo, InitFlags,
-    IoctlFlags, KernelConfig, LockOwner, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData,
-    ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyIoctl, ReplyLock, ReplyLseek, ReplyOpen,
-    ReplyStatfs, ReplyWrite, ReplyXattr, Request, TimeOrNow, WriteFlags,
+    AccessFlags, BsdFileFlags, CopyFileRangeFlags, Errno, FileHandle, INodeNo, InitFlags, IoctlFlags, KernelConfig,
+    LockOwner, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus,
+    ReplyEmpty, ReplyEntry, ReplyIoctl, ReplyLock, ReplyLseek, ReplyOpen, ReplyStatfs, ReplyWrite, ReplyXattr, Request,
+    TimeOrNow, WriteFlags,
 };
 use tracing::debug;
-use write_back::AttributeCache as _;
 
-use crate::handles::files::HandleGuard;
 use crate::handles::io::WriteContext;
 use crate::handles::locks::LockCall;
 use crate::host::connection::KernelOffer;
 use crate::kernel::mounted::MountedFilesystem;
 use crate::model::errno::FuseError;
 use crate::model::flags::HandleFlags;
-use crate::model::{attributes, caller};
 use crate::tree::names::{CreationMode, SetattrRequest};
 use crate::tree::statfs::BLOCK;
 
@@ -47,15 +44,6 @@ pub(crate) const CAPABILITIES: InitFlags = InitFlags::FUSE_PARALLEL_DIROPS
     .union(InitFlags::FUSE_CACHE_SYMLINKS)
     .union(InitFlags::FUSE_EXPORT_SUPPORT)
     .union(InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP);
-
-/// Returns the caching flags for the reply to an open. `has_valid_pages` lets the kernel keep its cached pages.
-fn cache_flags(flags: HandleFlags, has_valid_pages: bool) -> FopenFlags {
-    match (flags.direct(), has_valid_pages) {
-        (true, _) => FopenFlags::FOPEN_DIRECT_IO,
-        (false, true) => FopenFlags::FOPEN_KEEP_CACHE,
-        (false, false) => FopenFlags::empty(),
-    }
-}
 
 /// Requests of chattr(1), lsattr(1) and file_getattr(2), which the kernel passes on as ioctls.
 enum FlagsIoctl {
@@ -235,27 +223,7 @@ impl fuser::Filesystem for MountedFilesystem {
     }
 
     fn opendir(&self, request: &Request, inode: INodeNo, _: OpenFlags, reply: ReplyOpen) {
-        let tree = self.tree.clone();
-        let coherence = self.coherence.clone();
-        let directory = tree.ids.to_inode(inode);
-        let is_32_bit = tree.has_short_offsets || caller::is_32_bit(request);
-        let open = move |reply: ReplyOpen, user: client::User| {
-            coherence.watch_and_ticket(directory);
-            // The cached listing has the offsets for 64-bit programs.
-            let mut flags = if is_32_bit { FopenFlags::empty() } else { FopenFlags::FOPEN_CACHE_DIR };
-            if coherence.is_listed(directory) {
-                flags |= FopenFlags::FOPEN_KEEP_CACHE;
-            }
-            reply.opened(tree.directories.open(tree.client_for(&user), user, directory, is_32_bit), flags);
-        };
-        if !self.tree.users.has_cluster_groups() {
-            return open(reply, self.tree.caller(request));
-        }
-        let permitted_user = self.user(request).run(move |tree, user| async move {
-            tree.check_access(&user, directory, libc::R_OK).await.map_err(FuseError::stale_if_missing)?;
-            Ok(user)
-        });
-        self.respond(("opendir", request), reply, permitted_user, open);
+        self.open_directory(request, inode, reply);
     }
 
     /// Serves access(2) and chdir(2). The kernel sends this request only if it checks no permissions itself.
@@ -267,66 +235,11 @@ impl fuser::Filesystem for MountedFilesystem {
     }
 
     fn readdir(&self, request: &Request, _: INodeNo, handle: FileHandle, offset: u64, reply: ReplyDirectory) {
-        let tree = self.tree.clone();
-        let coherence = self.coherence.clone();
-        let ids = tree.ids;
-        let slice = async move { tree.directories.read(handle, offset, false).await };
-        self.respond(("readdir", request), reply, slice, move |mut reply, slice| {
-            for (next_offset, name) in slice.dots() {
-                if reply.add(ids.to_kernel(slice.directory), next_offset, FileType::Directory, name) {
-                    return reply.ok();
-                }
-            }
-            for (next_offset, entry) in slice.entries() {
-                let inode = ids.to_kernel(entry.attributes.inode);
-                let kind = entry.attributes.kind;
-                let name = OsStr::from_bytes(entry.name.as_bytes());
-                if reply.add(inode, next_offset, attributes::file_type(kind), name) {
-                    break;
-                }
-            }
-            reply.ok();
-            if let Some(listing) = slice.complete {
-                coherence.record_listing(slice.directory, listing);
-            }
-        });
+        self.list_names(request, handle, offset, reply);
     }
 
     fn readdirplus(&self, request: &Request, _: INodeNo, handle: FileHandle, offset: u64, reply: ReplyDirectoryPlus) {
-        let tree = self.tree.clone();
-        let files = self.files.clone();
-        let coherence = self.coherence.clone();
-        let ids = tree.ids;
-        let slice = async move { tree.directories.read(handle, offset, true).await };
-        self.respond(("readdirplus", request), reply, slice, move |mut reply, slice| {
-            let dot = attributes::dot_entry(ids.to_kernel(slice.directory));
-            for (next_offset, name) in slice.dots() {
-                // The kernel uses only the inode number of these entries.
-                if reply.add(dot.ino, next_offset, name, &Duration::ZERO, &dot, ids.generation(dot.ino)) {
-                    return reply.ok();
-                }
-            }
-            let entries: Vec<_> = slice.entries().collect();
-            let current_attributes: Vec<_> =
-                entries.iter().map(|(_, entry)| files.overlay(entry.attributes.clone())).collect();
-            coherence.reply_entries((slice.ticket, slice.age), slice.directory, |mut pending_reply| {
-                for (index, ((next_offset, entry), attributes)) in entries.iter().zip(&current_attributes).enumerate() {
-                    let attr = ids.attributes(attributes);
-                    let name = entry.name.as_bytes();
-                    let sibling = current_attributes[index + 1..].iter().find(|later| later.kind == attributes.kind);
-                    let ttl = pending_reply.entry(name, attributes, sibling.map(|sibling| sibling.inode));
-                    if reply.add(attr.ino, *next_offset, OsStr::from_bytes(name), &ttl, &attr, ids.generation(attr.ino))
-                    {
-                        pending_reply.revert_entry(attributes.inode);
-                        break;
-                    }
-                }
-                reply.ok();
-            });
-            if let Some(listing) = slice.complete {
-                coherence.record_listing(slice.directory, listing);
-            }
-        });
+        self.list_entries(request, handle, offset, reply);
     }
 
     fn releasedir(&self, _: &Request, _: INodeNo, handle: FileHandle, _: OpenFlags, reply: ReplyEmpty) {
@@ -389,39 +302,7 @@ impl fuser::Filesystem for MountedFilesystem {
     }
 
     fn open(&self, request: &Request, inode: INodeNo, flags: OpenFlags, clear_suid: bool, reply: ReplyOpen) {
-        let files = self.files.clone();
-        // An actor keeps its groups for as long as the file is open, and they decide whether a truncation clears setgid.
-        let needs_groups = self.tree.users.needs_actors() || clear_suid;
-        let user = if needs_groups { self.current_user(request) } else { self.user(request) };
-        let flags = HandleFlags(flags.0);
-        let inode = self.tree.ids.to_inode(inode);
-        let coherence = self.coherence.clone();
-        let ticket = coherence.ticket();
-        let operation = user.run(move |tree, user| async move {
-            let mask = if tree.users.has_cluster_groups() { flags.exact_access_mask() } else { flags.access_mask() };
-            tree.check_access(&user, inode, mask).await.map_err(FuseError::stale_if_missing)?;
-            let actor = tree.users.actor(&user);
-            if let Some(handle) = files.reopen_cached(inode, flags, &actor) {
-                return Ok(HandleGuard::new(files, handle));
-            }
-            if let Some(handle) = files.open_prefetched((&user, &actor), inode, flags).await {
-                return Ok(HandleGuard::new(files, handle));
-            }
-            let clear_suid = clear_suid || tree.is_squashed(&user);
-            let result = files.open_file(actor, inode, (flags, clear_suid), ticket).await;
-            let guard = HandleGuard::new(files, result.map_err(FuseError::stale_if_missing)?);
-            if clear_suid && flags.truncate() {
-                tree.clear_foreign_setgid(&user, inode).await?;
-            }
-            Ok(guard)
-        });
-        let name = if flags.truncate() { "open with O_TRUNC" } else { "open" };
-        self.respond((name, request), reply, operation, move |reply, guard| {
-            let handle = guard.into_handle();
-            coherence.reply_opened(inode, ticket, |has_valid_pages| {
-                reply.opened(handle, cache_flags(flags, has_valid_pages))
-            });
-        });
+        self.open_file(request, inode, HandleFlags(flags.0), clear_suid, reply);
     }
 
     fn create(
@@ -436,42 +317,7 @@ impl fuser::Filesystem for MountedFilesystem {
         _: Owner,
         reply: ReplyCreate,
     ) {
-        let files = self.files.clone();
-        let user = self.user_for_mode(request, mode);
-        let flags = HandleFlags(flags);
-        let name = name.as_bytes().to_vec();
-        let ids = self.tree.ids;
-        let coherence = self.coherence.clone();
-        let key = self.dentry_key(parent, &name);
-        let ticket = coherence.watch_and_ticket(key.directory);
-        let operation = user.run(move |tree, user| async move {
-            let place = tree.child_place(parent, &name)?;
-            let options = CreationMode { mode, umask }.file(&user);
-            let (attributes, handle) = files
-                .create_file(
-                    (&tree.client_for(&user), tree.users.actor(&user)),
-                    place,
-                    options,
-                    (flags, clear_suid),
-                    ticket,
-                )
-                .await?;
-            Ok((attributes, HandleGuard::new(files, handle)))
-        });
-        self.respond(
-            ("create", request),
-            reply,
-            self.guard_creation(key.clone(), operation),
-            move |reply, ((attributes, handle_guard), guard)| {
-                guard.disarm();
-                let handle = handle_guard.into_handle();
-                let attr = ids.attributes(&attributes);
-                coherence.reply_entry(ticket, &key, &attributes, |ttl| {
-                    let ttl = ttl.name.min(ttl.attributes);
-                    reply.created(&ttl, &attr, ids.generation(attr.ino), handle, cache_flags(flags, false));
-                });
-            },
-        );
+        self.create_file(request, (parent, name), CreationMode { mode, umask }, HandleFlags(flags), clear_suid, reply);
     }
 
     fn read(
@@ -580,24 +426,7 @@ impl fuser::Filesystem for MountedFilesystem {
         _: Owner,
         reply: ReplyCreate,
     ) {
-        let files = self.files.clone();
-        let flags = HandleFlags(flags);
-        let ids = self.tree.ids;
-        let coherence = self.coherence.clone();
-        let operation = self.current_user(request).run(move |tree, user| async move {
-            let options = CreationMode { mode, umask }.file(&user);
-            let directory = tree.ids.to_inode(parent);
-            let (attributes, handle) = files
-                .create_unnamed((&tree.client_for(&user), tree.users.actor(&user)), directory, options, flags)
-                .await?;
-            Ok((attributes, HandleGuard::new(files, handle)))
-        });
-        self.respond(("tmpfile", request), reply, operation, move |reply, (attributes, guard)| {
-            coherence.count_lookup(attributes.inode, None);
-            let attr = ids.attributes(&attributes);
-            let handle = guard.into_handle();
-            reply.created(&Duration::ZERO, &attr, ids.generation(attr.ino), handle, cache_flags(flags, false));
-        });
+        self.create_unnamed(request, parent, CreationMode { mode, umask }, HandleFlags(flags), reply);
     }
 
     /// Reports that no flag of chattr(1) is set, and refuses to set any.

@@ -3,5 +3,7 @@
 mod credentials;
 pub(crate) mod filesystem;
 pub(crate) mod intake;
+mod listing;
 pub(crate) mod mounted;
+mod opening;
 pub(crate) mod reply;
