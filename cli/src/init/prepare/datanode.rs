@@ -61,10 +61,10 @@ async fn invite(
     operator: &OperatorAccess,
 ) -> Result<Invitation, CliError> {
     let invitation = Invitation { cluster_key: operator.credentials.cluster_key, key_pair: KeyPair::generate() };
-    match Admin::unconnected(&operator.config).invite_node(name, &invitation, false).await {
-        Err(error) if error.reason() == Some(Reason::AdminConflict) => {}
+    let conflict = match Admin::unconnected(&operator.config).invite_node(name, &invitation, false).await {
+        Err(error) if error.reason() == Some(Reason::AdminConflict) => error,
         invited => return Ok(invited.map(|_| invitation)?),
-    }
+    };
     // Query the leader, because a follower's report may lack the datanode.
     let leader = Facts::ask_namenodes(&operator.config).await.leader_address();
     let leader = leader.ok_or_else(|| CliError::Failed("the namenodes have no leader".to_owned()))?;
@@ -85,6 +85,11 @@ async fn invite(
     for datanode in retired {
         admin.forget(datanode.node).await?;
     }
-    admin.invite_node(name, &invitation, true).await?;
-    Ok(invitation)
+    match admin.invite_node(name, &invitation, true).await {
+        // The conflict need not have been an existing key. All share one reason, on which released programs rely.
+        Err(error) if error.reason() == Some(Reason::AdminConflict) => {
+            Err(CliError::Failed(format!("{conflict}; replacing its key failed too: {error}")))
+        }
+        invited => Ok(invited.map(|_| invitation)?),
+    }
 }
