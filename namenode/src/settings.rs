@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use directory::DirectorySettings;
 use master_keys::EncryptionSettings;
 use namespace::placement::Policy;
 use oidc::ProviderSettings;
 use serde::{Deserialize, Serialize};
 use tls::{Credentials, KeyPair, NodeAddress, PublicKey};
 use types::{ByteSize, ClusterId};
+use user_directory::DirectorySettings;
 
 use audit::{Audit, AuditTarget};
 use section::section;

@@ -12,13 +12,13 @@ mod state;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use directory::{Directory, DirectoryError, DirectorySettings, Listing};
 use nonpoison::Mutex;
 use proto::v1;
 use rate_limit::{Rate, RateLimiter};
 use tokio::sync::Semaphore;
 use tonic::Status;
 use tracing::{debug, info, warn};
+use user_directory::{Directory, DirectoryError, DirectorySettings, Listing};
 
 use self::plan::{AccountName, ImportRules, KnownAccounts};
 use self::progress::SyncProgress;

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use directory::{DirectoryUser, ListedEntry, Listing};
 use namespace::command::{Principal, SyncDirectory};
 use namespace::sign_on::{AccountSource, GroupRow};
 use namespace::user::UserRow;
 use types::Printable;
+use user_directory::{DirectoryUser, ListedEntry, Listing};
 
 /// The id of `nobody` and `nogroup`. It replaces a primary group that a user may not have.
 const NOBODY: u32 = 65_534;

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use directory::Listing;
 use namespace::command::{Reply, SyncDirectory};
 use namespace::sign_on::AccountConflict;
 use namespace::{MAX_IMPORTED, query};
 use tonic::Status;
 use types::ClusterLevel;
+use user_directory::Listing;
 
 use super::plan::{AccountName, KnownAccounts, SkippedEntry};
 use crate::rpc::ServiceContext;
