@@ -121,7 +121,7 @@ impl VaultSettings {
     pub const MAX_TIMEOUT: Duration = Duration::from_secs(30);
 
     fn check(&self) -> Result<(), String> {
-        if !oidc::transport::parse_url(&self.address, &self.address).is_ok_and(|url| url.query().is_none()) {
+        if !http_client::parse_url(&self.address, &self.address).is_ok_and(|url| url.query().is_none()) {
             return Err(
                 "address must be a URL such as https://vault.example.com:8200; http:// needs a loopback address"
                     .to_owned(),

@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use encryption::{KEY_LENGTH, KeySecret};
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Request, StatusCode};
-use oidc::transport::Transport;
+use http_client::HttpClient;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
@@ -28,7 +28,7 @@ pub(crate) struct VaultMasterKey {
     /// `vault:` and the path of the key. It lacks the address, which may change, and differ between namenodes.
     pub(crate) name: String,
     settings: VaultSettings,
-    transport: Transport,
+    transport: HttpClient,
 }
 
 #[derive(Deserialize)]
@@ -60,9 +60,9 @@ impl VaultMasterKey {
             *path = path.trim_matches('/').to_owned();
         }
         let transport = match &settings.ca_file {
-            Some(path) => Transport::new(&settings.address, Some(&tls_trust::read_authorities(path)?))
+            Some(path) => HttpClient::new(&settings.address, Some(&tls_trust::read_authorities(path)?))
                 .map_err(|error| format!("ca_file {}: {error}", path.display()))?,
-            None => Transport::new(&settings.address, None)?,
+            None => HttpClient::new(&settings.address, None)?,
         };
         let namespace = settings.namespace.as_ref().map(|namespace| format!("{namespace}/")).unwrap_or_default();
         let name = format!("vault:{namespace}{}/{}", settings.mount, settings.key);

@@ -1,14 +1,13 @@
 //! Finds the endpoints of a provider, as specified by OpenID Connect Discovery.
 
+use http_client::HttpClient;
 use serde::Deserialize;
 use url::Url;
-
-use crate::transport::{self, Transport};
 
 /// The maximum number of characters of a provider's text that an error repeats.
 const MAX_QUOTE: usize = 300;
 
-/// The endpoints of a provider. Each has passed [`transport::parse_url`].
+/// The endpoints of a provider. Each has passed [`http_client::parse_url`].
 #[derive(Debug, Clone)]
 pub(crate) struct Discovery {
     pub(crate) keys: Url,
@@ -31,10 +30,10 @@ struct Document {
 }
 
 impl Discovery {
-    pub(crate) async fn fetch(transport: &Transport, issuer: &str) -> Result<Self, String> {
+    pub(crate) async fn fetch(transport: &HttpClient, issuer: &str) -> Result<Self, String> {
         let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
-        let url = transport::parse_url(&url, issuer).map_err(|error| format!("issuer {error}"))?;
-        let response = transport.get(&url).await.map_err(|error| error.0)?;
+        let url = http_client::parse_url(&url, issuer).map_err(|error| format!("issuer {error}"))?;
+        let response = transport.get(&url).await.map_err(|error| error.to_string())?;
         Self::parse(response.body(), issuer).map_err(|error| format!("{url}: {error}"))
     }
 
@@ -44,7 +43,8 @@ impl Discovery {
         if document.issuer != issuer {
             return Err(format!("the provider's issuer is {}; configure exactly that", quote(&document.issuer)));
         }
-        let parse = |key: &str, url: &str| transport::parse_url(url, issuer).map_err(|error| format!("{key} {error}"));
+        let parse =
+            |key: &str, url: &str| http_client::parse_url(url, issuer).map_err(|error| format!("{key} {error}"));
         let optional = |key: &str, url: Option<String>| url.map(|url| parse(key, &url)).transpose();
         Ok(Self {
             keys: parse("jwks_uri", &document.jwks_uri)?,

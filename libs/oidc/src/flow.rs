@@ -19,7 +19,7 @@ use oauth2::{
 use serde::{Deserialize, Serialize};
 
 use crate::discovery::Discovery;
-use crate::transport::{self, Transport};
+use crate::transport::{self, OAuthTransport};
 
 pub use code::CodeFlow;
 pub use device::DeviceFlow;
@@ -92,7 +92,7 @@ pub struct OidcClient {
     scopes: Vec<String>,
     discovery: Discovery,
     oauth: OauthClient,
-    transport: Transport,
+    transport: OAuthTransport,
 }
 
 impl OidcClient {
@@ -101,8 +101,10 @@ impl OidcClient {
         let ProviderEndpoint { name, issuer, client_id, scopes, ca_pem } = endpoint;
         let client_id = client_id.clone().ok_or_else(|| FlowError::failed(name, "it has no client_id for people"))?;
         transport::check_issuer(issuer).map_err(|error| FlowError::failed(name, &error))?;
-        let transport = Transport::new(issuer, ca_pem.as_deref()).map_err(|error| FlowError::failed(name, &error))?;
-        let discovery = Discovery::fetch(&transport, issuer).await;
+        let client =
+            http_client::HttpClient::new(issuer, ca_pem.as_deref()).map_err(|error| FlowError::failed(name, &error))?;
+        let discovery = Discovery::fetch(&client, issuer).await;
+        let transport = OAuthTransport(client);
         let discovery = discovery.map_err(|error| FlowError::unreachable(name, &error))?;
         let token_url = discovery.token.clone().ok_or_else(|| FlowError::failed(name, "it has no token endpoint"))?;
         let oauth =
@@ -132,10 +134,10 @@ impl OidcClient {
         let request = http::Request::post(url.as_str()).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
         let request = request.body(form.into_bytes());
         let request = request.map_err(|_| FlowError::failed(&self.name, "its revocation endpoint is not valid"))?;
-        match self.transport.send(request).await.map(|response| response.status()) {
+        match self.transport.0.send(request).await.map(|response| response.status()) {
             Ok(status) if status.is_success() => Ok(()),
             Ok(status) => Err(FlowError::failed(&self.name, &format!("revocation failed with HTTP status {status}"))),
-            Err(error) => Err(FlowError::unreachable(&self.name, &error.0)),
+            Err(error) => Err(FlowError::unreachable(&self.name, &error.to_string())),
         }
     }
 

@@ -8,12 +8,12 @@ use std::time::{Duration, Instant, SystemTime};
 
 use http::HeaderMap;
 use http::header::{AGE, DATE};
+use http_client::{HttpClient, MAX_DOCUMENT};
 use nonpoison::Mutex;
 
 use crate::claims::unix_seconds;
 use crate::discovery::Discovery;
 use crate::key_set::KeySet;
-use crate::transport::{MAX_DOCUMENT, Transport};
 
 /// The minimum time between two loads that tokens cause.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(60);
@@ -23,7 +23,7 @@ const RELOAD_INTERVAL_WITHOUT_KEYS: Duration = Duration::from_secs(2);
 /// The place from which the keys of a provider are loaded.
 #[derive(Debug)]
 pub(crate) enum KeySource {
-    Issuer { url: String, transport: Box<Transport> },
+    Issuer { url: String, transport: Box<HttpClient> },
     File(PathBuf),
 }
 
@@ -101,9 +101,9 @@ impl KeyCache {
     }
 }
 
-async fn fetch_keys(transport: &Transport, issuer: &str) -> Result<(KeySet, Option<i64>), String> {
+async fn fetch_keys(transport: &HttpClient, issuer: &str) -> Result<(KeySet, Option<i64>), String> {
     let url = Discovery::fetch(transport, issuer).await?.keys;
-    let response = transport.get(&url).await.map_err(|error| error.0)?;
+    let response = transport.get(&url).await.map_err(|error| error.to_string())?;
     let keys = KeySet::parse(response.body()).map_err(|error| format!("{url}: {error}"))?;
     Ok((keys, clock_offset(response.headers(), SystemTime::now())))
 }

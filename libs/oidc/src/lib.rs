@@ -19,7 +19,7 @@ mod settings;
 #[cfg(test)]
 mod tests;
 mod token;
-pub mod transport;
+mod transport;
 
 pub use claims::VerifiedToken;
 pub use error::VerifyError;

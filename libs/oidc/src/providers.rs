@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant, SystemTime};
 
+use http_client::HttpClient;
 use nonpoison::Mutex;
 use regex_lite::Regex;
 
@@ -11,7 +12,6 @@ use crate::flow::ProviderEndpoint;
 use crate::key_cache::{KeyCache, KeySource};
 use crate::settings::ProviderSettings;
 use crate::token::UnverifiedToken;
-use crate::transport::Transport;
 
 /// The time for which a token from the future counts as evidence of a wrong clock.
 const CLOCK_EVIDENCE_LIFETIME: Duration = Duration::from_secs(600);
@@ -100,7 +100,7 @@ impl Provider {
         let source = match &settings.jwks_file {
             Some(path) => KeySource::File(path.clone()),
             None => {
-                let transport = Transport::new(&settings.issuer, ca_pem.as_deref());
+                let transport = HttpClient::new(&settings.issuer, ca_pem.as_deref());
                 let transport = Box::new(transport.map_err(|error| format!("ca_file: {error}"))?);
                 KeySource::Issuer { url: settings.issuer.clone(), transport }
             }

@@ -8,7 +8,6 @@ use tokio::time::Sleep;
 
 use super::{FlowError, OidcClient, Tokens};
 use crate::discovery::quote;
-use crate::transport;
 
 /// The longest wait for a person, whatever lifetime the provider gives the code.
 const MAX_WAIT: Duration = Duration::from_secs(30 * 60);
@@ -77,7 +76,7 @@ impl OidcClient {
     fn page_url(&self, text: &str) -> Result<String, FlowError> {
         // Single-page applications keep their route in the fragment.
         let (page, _) = text.split_once('#').unwrap_or((text, ""));
-        match transport::parse_url(page, &self.issuer) {
+        match http_client::parse_url(page, &self.issuer) {
             Ok(_) => Ok(types::Printable::new(text).to_string()),
             Err(error) => Err(FlowError::failed(&self.name, &format!("its verification_uri {error}"))),
         }

@@ -2,10 +2,10 @@
 
 use std::fmt::Display;
 
+use http_client::HttpError;
 use oauth2::{ErrorResponseType, RequestTokenError, StandardErrorResponse};
 
 use crate::discovery::quote;
-use crate::transport::TransportError;
 
 /// The reason why a provider issued no tokens. Messages name the provider, are printable, and contain no secret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -33,12 +33,12 @@ impl FlowError {
     /// Classifies the failure of a request. The provider's text may repeat the `secrets` of that request.
     pub(super) fn from_request<T: ErrorResponseType + AsRef<str> + Display + 'static>(
         provider: &str,
-        error: RequestTokenError<TransportError, StandardErrorResponse<T>>,
+        error: RequestTokenError<HttpError, StandardErrorResponse<T>>,
         secrets: &[&str],
     ) -> Self {
         let response = match error {
             RequestTokenError::ServerResponse(response) => response,
-            RequestTokenError::Request(error) => return Self::unreachable(provider, &error.0),
+            RequestTokenError::Request(error) => return Self::unreachable(provider, &error.to_string()),
             // A proxy or a captive portal answers like this. The body may contain tokens.
             RequestTokenError::Parse(..) | RequestTokenError::Other(_) => {
                 return Self::unreachable(provider, "its response is not an OAuth message");

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use futures::future::join_all;
+use http_client::MAX_DOCUMENT;
 use rustls::ServerConfig;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use serde_json::{Value, json};
@@ -13,7 +14,6 @@ use super::issuer::{DISCOVERY, Issuer, reply};
 use super::signer::{Signer, encode};
 use super::{assert_contains, merged, provider_settings};
 use crate::key_set::{KeySet, MAX_KEYS};
-use crate::transport::MAX_DOCUMENT;
 use crate::{Providers, VerifyError};
 
 async fn verify(providers: &Providers, issuer: &Issuer, signer: &Signer) -> Result<(), VerifyError> {
