@@ -297,6 +297,31 @@ fn libraries_use_no_crate_above_them() {
 }
 
 #[test]
+fn architecture_lists_the_dependencies_of_every_crate() {
+    let root = manifest(workspace());
+    let page = std::fs::read_to_string(workspace().join("ARCHITECTURE.md")).expect("the page is readable");
+    let mut problems = Vec::new();
+    for path in crates() {
+        let name = path.strip_prefix(workspace()).expect("a crate is in the workspace").display().to_string();
+        let row = page.lines().find(|line| line.starts_with(&format!("| `{name}/` |")));
+        let column = row.and_then(|row| row.rsplit('|').nth(1));
+        let listed: Option<Vec<&str>> = column.map(|column| column.split('`').skip(1).step_by(2).collect());
+        let crate_manifest = manifest(&path);
+        let dependencies = crate_manifest.get("dependencies").and_then(toml::Value::as_table).into_iter().flatten();
+        let is_own = |(name, dependency): &(&String, &toml::Value)| {
+            let declaration = root["workspace"]["dependencies"].get(name).unwrap_or(dependency);
+            // Most crates use `nonpoison`, so the table omits it.
+            declaration.get("path").is_some() && *name != "nonpoison"
+        };
+        let used: Vec<&str> = dependencies.filter(is_own).map(|(name, _)| name.as_str()).collect();
+        if listed.as_ref() != Some(&used) {
+            problems.push(format!("{name} uses {used:?}, and ARCHITECTURE.md lists {listed:?}"));
+        }
+    }
+    assert!(problems.is_empty(), "{}", problems.join("\n"));
+}
+
+#[test]
 fn cycle_through_a_child_module_is_found() {
     let texts = [
         ("datanodes", "mod racks;\nuse racks::Racks;"),
