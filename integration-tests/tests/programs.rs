@@ -245,6 +245,11 @@ fn install_packages_work_under_systemd() -> Result<()> {
 }
 
 #[test]
+fn install_packages_follow_the_guide_for_seven_hosts() -> Result<()> {
+    run("install/run.sh guide", &[])
+}
+
+#[test]
 fn install_image_runs_alone_and_with_compose() -> Result<()> {
     run("install/run.sh containers", &[])
 }

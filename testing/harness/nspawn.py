@@ -1,5 +1,6 @@
 """Boots a copy of a Debian system with systemd."""
 
+import itertools
 import os
 import signal
 import subprocess
@@ -9,6 +10,8 @@ from pathlib import Path
 
 from harness.commands import run
 from harness.wait import wait_until
+
+MACHINE_NUMBERS = itertools.count()
 
 
 def mount_copy(system: Path, directory: Path) -> Path:
@@ -23,12 +26,13 @@ def mount_copy(system: Path, directory: Path) -> Path:
 def boot(root: Path, console: Path, *arguments: str) -> Iterator[str]:
     """Runs systemd-nspawn with further arguments, and yields the process id of the system's systemd."""
     # Its control groups are below one of its own, so that several machines can run at a time.
-    groups = [Path(path) / f"ashlar-test-{os.getpid()}" for path in ("/sys/fs/cgroup", "/sys/fs/cgroup/unified", "/sys/fs/cgroup/systemd")]
+    name = f"{os.getpid()}-{next(MACHINE_NUMBERS)}"
+    groups = [Path(path) / f"ashlar-test-{name}" for path in ("/sys/fs/cgroup", "/sys/fs/cgroup/unified", "/sys/fs/cgroup/systemd")]
     groups = [group for group in groups if (group.parent / "cgroup.procs").exists()]
     for group in groups:
         group.mkdir()
     enter = "".join(f"echo $$ >{group}/cgroup.procs; " for group in groups) + 'exec "$@"'
-    options = ["--boot", "--register=no", "--keep-unit", "--console=pipe", f"--machine=m{os.getpid()}"]
+    options = ["--boot", "--register=no", "--keep-unit", "--console=pipe", f"--machine=m{name}"]
     with console.open("w") as log:
         command = ["sh", "-c", enter, "-", "systemd-nspawn", f"--directory={root}", *options, *arguments]
         process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)

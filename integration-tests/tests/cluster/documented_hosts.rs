@@ -1,4 +1,5 @@
-//! Runs the documentation of multi-host clusters verbatim, on a virtual network.
+//! Runs the documentation of multi-host clusters on a virtual network. Its hosts share one file system and have no
+//! systemd; `testing/install/test_guide.py` covers the units and the data disks.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader};
@@ -23,7 +24,8 @@ const HOSTS: [(&str, &str); 9] = [
     ("dn5", "10.0.1.5"),
 ];
 /// The prelude of every command. It emulates `scp` with a local directory for each host address.
-const SCP: &str = r#"set -e; scp() { to=${3#root@}; cp -a "$2" "hosts/${to%%:*}"; }"#;
+const SCP: &str = r#"set -e
+scp() { for to; do :; done; to=${to#root@}; to=hosts/${to%%:*}; shift; while [ $# -gt 1 ]; do cp -a "$1" "$to"; shift; done; }"#;
 /// Signs the certificate of nn1 again, as one that is years old and expires in 20 days.
 const NEAR_EXPIRY: &str = r"printf '[ca]\ndefault_ca=c\n[c]\ndatabase=index\nserial=serial\npolicy=p\ncopy_extensions=copy\n[p]\nCN=supplied\n' >ca.cnf
 : >index; openssl x509 -x509toreq -copy_extensions copy -in nn1.pem -key nn1.key -out nn1.csr
@@ -44,7 +46,9 @@ impl DocumentedHosts {
         let names = HOSTS.iter().map(|(name, _)| *name).chain(["client"]);
         let network = VirtualNetwork::new(names.map(str::to_owned).collect())?;
         let directory = tempfile::tempdir()?;
-        std::fs::create_dir(directory.path().join("hosts"))?;
+        for (name, _) in HOSTS {
+            std::fs::create_dir_all(directory.path().join(format!("hosts/{}", network.address(name))))?;
+        }
         std::fs::create_dir(directory.path().join("bin"))?;
         std::os::unix::fs::symlink(binary(), directory.path().join("bin/ashlar"))?;
         Ok(Self { network, directory, exports: Vec::new(), servers: BTreeMap::new() })
@@ -54,6 +58,13 @@ impl DocumentedHosts {
     /// joined.
     fn commands(&self, heading: &str) -> Result<Vec<String>> {
         self.lines("first-cluster.md", heading, "sh")
+    }
+
+    /// Returns the commands under a heading of `grow-and-repair.md` that need no systemd.
+    fn later_commands(&self, heading: &str) -> Result<Vec<String>> {
+        let mut commands = self.lines("grow-and-repair.md", heading, "sh")?;
+        commands.retain(|command| command.starts_with("ashlar ") || command.starts_with("scp "));
+        Ok(commands)
     }
 
     fn lines(&self, page: &str, heading: &str, language: &str) -> Result<Vec<String>> {
@@ -72,8 +83,9 @@ impl DocumentedHosts {
 
     fn shell(&self, host: &str, command: &str) -> Result<Command> {
         let host_dir = format!("{}/hosts/{}", self.directory.path().display(), self.network.address(host));
-        let script =
-            [&[SCP.to_owned()], &self.exports[..], &[fill(command, &[("/srv/ashlar", &host_dir)])]].concat().join("\n");
+        let script = [&[SCP.to_owned()], &self.exports[..], &[fill(command, &[("/var/lib/ashlar", &host_dir)])]]
+            .concat()
+            .join("\n");
         let mut shell = self.network.command(host, Path::new("sh"));
         shell.args(["-c", &script]).current_dir(self.directory.path()).stdin(Stdio::null());
         let path = format!("{}/bin:{}", self.directory.path().display(), std::env::var("PATH")?);
@@ -123,6 +135,12 @@ impl DocumentedHosts {
     }
 }
 
+/// Returns the command that the unit of a node runs.
+fn start_command(name: &str) -> String {
+    let role = if name.starts_with("nn") { "namenode" } else { "datanode" };
+    format!("ashlar {role} -c /var/lib/ashlar/node-{name}.toml")
+}
+
 /// Returns the name of the node that a command starts.
 fn node_name(command: &str) -> Option<&str> {
     command.rsplit_once("node-")?.1.strip_suffix(".toml")
@@ -147,26 +165,19 @@ async fn first_cluster_guide_works() -> Result<()> {
     let [init] = &hosts.commands("Create the configuration")?[..] else { bail!("expected one init command") };
     hosts.run(init)?;
 
-    let steps = hosts.commands("Start the nodes")?;
-    let [copy_namenode, copy_datanode, namenode, datanode, steps @ ..] = &steps[..] else { bail!("{steps:?}") };
     let mut start_commands = Vec::new();
     for (name, _) in HOSTS.iter().filter(|(name, _)| !["nn4", "dn5"].contains(name)) {
-        let is_namenode = name.starts_with("nn");
-        let (first, copy, serve) =
-            if is_namenode { ("nn1", copy_namenode, namenode) } else { ("dn1", copy_datanode, datanode) };
-        let example = hosts.network.address(first).to_string();
-        let actual = hosts.network.address(name).to_string();
-        // The page shows the commands only for the first node of each role.
-        hosts.run(&copy.replace(&format!("{first} "), &format!("{name} ")).replace(&example, &actual))?;
-        start_commands.push((*name, serve.replace(first, name)));
+        hosts.run(&format!("scp -rp C/{name}/* root@{}:", hosts.network.address(name)))?;
+        start_commands.push((*name, start_command(name)));
     }
     for (name, serve) in &start_commands {
         hosts.run_on(name, &hosts.commands("Open the ports")?.join("\n"))?;
         hosts.serve(name, serve)?;
     }
-    let [export, status, put, cat] = steps else { bail!("{steps:?}") };
+    let steps = hosts.commands("Check the cluster")?;
+    let [export, wait, put, cat] = &steps[..] else { bail!("{steps:?}") };
     hosts.run(export)?;
-    hosts.until(status, "healthy").await?;
+    hosts.run(wait)?;
     hosts.run(put)?;
     let content = std::fs::read_to_string(hosts.directory.path().join("file"))?;
     ensure!(hosts.run(cat)? == content);
@@ -176,50 +187,42 @@ async fn first_cluster_guide_works() -> Result<()> {
     }
     hosts.run_on("client", "ASHLAR_CONFIG=alice.toml ashlar fs put file /home/alice")?;
 
-    let steps = hosts.commands("Start an S3 gateway")?;
-    let [prepare @ .., gateway] = &steps[..] else { bail!("{steps:?}") };
-    hosts.run(&prepare.join("\n"))?;
-    hosts.serve("client", gateway)?;
-    hosts.run("ASHLAR_CONFIG=alice.toml ashlar object mb photos")?;
-    hosts.stop("s3")?;
-
     rotate_cluster_key(&mut hosts, &start_commands).await?;
     ensure!(hosts.run(cat)? == content);
 
-    let steps = hosts.commands("Add a datanode")?;
-    let [invite, init, serve, balance @ ..] = &steps[..] else { bail!("{steps:?}") };
+    let steps = hosts.later_commands("Add a datanode")?;
+    let [invite, init, balance @ ..] = &steps[..] else { bail!("{steps:?}") };
     let invitation = hosts.run(invite)?;
     let line = invitation.lines().next().context("no invitation in the output")?;
-    hosts.run_on("dn5", &format!("echo '{line}' | {init}"))?;
-    hosts.serve("dn5", serve)?;
+    hosts.run_on("dn5", &format!("echo '{line}' | {}", init.replace(" /disk", " /var/lib/ashlar/disk")))?;
+    hosts.serve("dn5", &start_command("dn5"))?;
     hosts.until("ashlar admin report", "dn5").await?;
     for command in balance {
         hosts.run(command)?;
     }
 
-    let [decommission] = &hosts.commands("Remove a datanode")?[..] else { bail!("expected one decommission command") };
+    let [decommission] = &hosts.later_commands("Remove a datanode")?[..] else {
+        bail!("expected one decommission command")
+    };
     ensure!(hosts.run(decommission)?.contains("is decommissioned, and may be stopped"));
     hosts.stop("dn2")?;
 
     hosts.stop("nn2")?;
-    let steps = hosts.commands("Replace a dead namenode")?;
+    let steps = hosts.later_commands("Replace a dead namenode")?;
     let [init, copy, add, remove] = &steps[..] else { bail!("{steps:?}") };
     hosts.run(init)?;
     hosts.run(copy)?;
-    let unit = hosts.lines("first-cluster.md", "Run the nodes with systemd", "ini")?;
-    let start =
-        unit.iter().find_map(|line| line.strip_prefix("ExecStart=/usr/bin/")).context("the unit has no ExecStart")?;
-    hosts.serve("nn4", &start.replace("%i", "nn4"))?;
+    hosts.serve("nn4", &start_command("nn4"))?;
     hosts.run(add)?;
     hosts.run(remove)?;
-    hosts.run_on("nn4", "ashlar admin --config /srv/ashlar/client.toml key create --user alice")?;
+    hosts.run_on("nn4", "ashlar admin --config /var/lib/ashlar/client.toml key create --user alice")?;
 
     for heading in ["Find and repair damage", "View past operations"] {
-        for command in hosts.commands(heading)?.iter().filter(|command| !command.starts_with("ssh ")) {
-            hosts.run(command)?;
+        for command in hosts.later_commands(heading)? {
+            hosts.run(&command)?;
         }
     }
-    hosts.until(status, "healthy").await?;
+    hosts.run(wait)?;
     ensure!(hosts.run(cat)? == content);
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The operations of `docs/operations/first-cluster.md`, step by step. Balancing needs small disks and has a separate
+//! The operations of `docs/operations/grow-and-repair.md`, step by step. Balancing needs small disks and has a separate
 //! test.
 
 use std::fs::File;

@@ -42,8 +42,7 @@ async fn drained_disk_is_removed_without_loss_of_redundancy() -> Result<()> {
         cluster.ashlar(&["admin", "decommission", "dn1", "--volume", "/nowhere"]).expect_err("no such volume");
     ensure!(format!("{unknown:#}").contains(path_str(&second)?), "{unknown:#}");
 
-    let drain =
-        manual::commands("first-cluster.md", "Remove one disk", &[("/srv/disk2", path_str(&second)?)])?.concat();
+    let drain = manual::commands("grow-and-repair.md", "Remove one disk", &[("/disk2", path_str(&second)?)])?.concat();
     ensure!(cluster.shell(&drain)?.contains("is drained"));
     let finding = until_finding(&cluster, "drained-volume").await?;
     let node = finding.commands[0].split(' ').nth(3).context("expected a number")?.to_owned();
@@ -75,8 +74,8 @@ async fn disk_of_dead_host_can_be_moved() -> Result<()> {
     let config = cluster.config("dn1");
     fs::rename(cluster.root().join("dn2"), &moved)?;
 
-    let values = [("/srv/ashlar/node-dn1.toml", path_str(&config)?), ("/srv/disk3", path_str(&moved)?)];
-    for command in manual::commands("first-cluster.md", "Move the disks of a dead host", &values)? {
+    let values = [("--node", "--config"), ("dn1", path_str(&config)?), ("/disk4", path_str(&moved)?)];
+    for command in manual::commands("grow-and-repair.md", "Move the disks of a dead host", &values)? {
         cluster.shell(&command)?;
     }
     cluster.set_volumes("dn1", &[&own, &moved]).await?;
