@@ -120,7 +120,7 @@ mod tests {
     fn section_commands_are_extracted_and_substituted() -> Result<()> {
         let lines = commands("runbook.md", "Lost namenode", &[("NEWDIR", "/new"), ("NODE", "2")])?;
         assert_eq!(lines, ["ashlar init /new --join ADDRESS", "ashlar admin raft remove 2"]);
-        assert!(commands("runbook.md", "Slow datanode", &[]).is_err(), "the section has no commands");
+        assert!(commands("runbook.md", "Wrong address", &[]).is_err(), "the section has no commands");
         let command = fill("ashlar restore -c /srv/node-nn1.toml DIR", &[("/srv", "/tmp/x"), ("DIR", "/y")]);
         assert_eq!(command, "ashlar restore -c /tmp/x/node-nn1.toml /y");
         Ok(())

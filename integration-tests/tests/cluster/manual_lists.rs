@@ -166,8 +166,14 @@ fn manual_lists_every_cause() -> Result<()> {
 fn runbook_has_a_section_for_every_cause() -> Result<()> {
     let source = read("client/src/health/finding.rs")?;
     let mut expected = names(quoted_spans(text_between(&source, "fn name(", "\n    }")?, '"'));
-    // These sections describe special cases of a cause, or an error that is not a finding.
+    // These sections describe special cases of a cause, or an error or an alert that is not a finding.
     let special_cases = [
+        "unhealthy cluster",
+        "gateway down",
+        "gateway errors",
+        "late scrub",
+        "old queue",
+        "lost audit lines",
         "stuck journal",
         "full quota",
         "expired cursor",
@@ -181,6 +187,27 @@ fn runbook_has_a_section_for_every_cause() -> Result<()> {
     expected.extend(special_cases.map(str::to_owned));
     let page = read("docs/operations/runbook.md")?.to_lowercase();
     compare(&names(page.lines().filter_map(|line| line.strip_prefix("### "))), &expected)
+}
+
+#[test]
+fn every_alert_leads_to_a_complete_section_of_the_runbook() -> Result<()> {
+    let page = read("docs/operations/runbook.md")?;
+    let rules = read("docs/operations/alerts.yml")?;
+    let mut alerts = Names::new();
+    for rule in rules.split("- alert: ").skip(1) {
+        let alert = text_before(rule, "\n");
+        let anchor = text_between(rule, "runbook_url: runbook.md#", "\n").context(alert.to_owned())?;
+        let has_anchor = |section: &&str| text_before(section, "\n").to_lowercase().replace(' ', "-") == anchor;
+        let section = page.split("\n### ").find(has_anchor).with_context(|| format!("{alert}: no section {anchor}"))?;
+        for part in ["**Symptom.** ", "**Risk.** ", "**Steps.**\n\n1. ", "**Success.** "] {
+            ensure!(text_before(section, "\n## ").contains(part), "{anchor} lacks {part:?}");
+        }
+        let is_its_row = |row: &str| row.contains(alert) && row.ends_with(&format!("(#{anchor}) |"));
+        ensure!(page.lines().any(is_its_row), "the table does not lead from {alert} to {anchor}");
+        alerts.insert(alert.to_owned());
+    }
+    let rows = page.lines().filter_map(|line| line.strip_prefix("| ")).filter(|row| row.starts_with("Ashlar"));
+    compare(&names(rows.flat_map(|row| text_before(row, " |").split(", "))), &alerts)
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
 use integration_tests::http::get;
+use integration_tests::manual;
 use integration_tests::thrasher::{check_space, parity_names, stripes_in};
 pub(crate) use integration_tests::until_ok as settled;
 use serde_json::Value;
@@ -112,9 +113,24 @@ pub(crate) async fn any_finding(world: &OperatorState, cause: &str, subject: &st
     .await
 }
 
-/// Runs the suggested commands, and waits until the finding is cleared (check 3).
+/// Check 3: the runbook's section for a cause has a command, with placeholders for its values.
+fn check_documented(cause: &str, command: &str) -> Result<()> {
+    let heading = cause[..1].to_uppercase() + &cause[1..].replace('-', " ");
+    let documented = manual::commands("runbook.md", &heading, &[])?;
+    let words: Vec<&str> = command.split(' ').filter(|word| *word != "--yes").collect();
+    let is_match = |line: &String| {
+        let pattern: Vec<&str> = line.split(' ').filter(|word| *word != "--yes").collect();
+        let fits = |(pattern, word): (&&str, &&str)| pattern == word || pattern.starts_with(char::is_uppercase);
+        pattern.len() == words.len() && pattern.iter().zip(&words).all(fits)
+    };
+    ensure!(documented.iter().any(is_match), "check 3: {heading} has {documented:?}, and not {command:?}");
+    Ok(())
+}
+
+/// Runs commands that the runbook has for a cause, and waits until the finding is cleared (check 3).
 pub(crate) async fn apply_remedy(world: &OperatorState, cause: &str, commands: &[String]) -> Result<()> {
     for command in commands {
+        check_documented(cause, command)?;
         world.cluster.shell(command).context("check 3: running a suggested command")?;
     }
     settled(&format!("check 3: {commands:?} end {cause}"), async || {

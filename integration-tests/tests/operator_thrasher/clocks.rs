@@ -37,7 +37,8 @@ pub(crate) async fn rewind_time(world: &mut OperatorState) -> Result<()> {
     clock.set_ahead(Duration::ZERO)?;
 
     any_finding(world, "time-ahead", "ahead of its clocks").await?;
-    settled("check 3: the time is set back", async || world.cluster.ashlar(&["admin", "rewind-time", "--yes"])).await?;
+    let rewind = format!("{} --yes", integration_tests::manual::commands("runbook.md", "Time ahead", &[])?[0]);
+    settled("check 3: the time is set back", async || world.cluster.shell(&rewind)).await?;
     let victim = world.kill_leader_or_datanode().await?;
     apply_remedy(world, "time-ahead", &[]).await?;
     world.cluster.spawn(&victim)?;
