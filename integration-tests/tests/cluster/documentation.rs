@@ -41,8 +41,11 @@ fn readme_quick_start_works() -> Result<()> {
     let machine = Machine::start()?;
     let mut server = machine.terminal()?;
     let mut terminal = machine.terminal()?;
-    let has_aws = terminal.try_run("aws --version")?.0 == 0;
-    let blocks = section("README.md", "Quick start", "sh")?;
+    // The README names Debian's `aws`, which needs more arguments than later versions.
+    terminal.run("export PATH=/usr/sbin:/usr/bin:$PATH")?;
+    let has_aws = terminal.try_run("test -x /usr/bin/aws")?.0 == 0;
+    let mut blocks = blocks("README.md")?;
+    blocks.retain(|block| block.heading == "Quick start");
     let [commands, steps @ ..] = &blocks[..] else { anyhow::bail!("the quick start has no commands") };
     ensure!(commands.lines[0].starts_with("make run "), "{commands:?}");
     // The program is built, and is on the PATH.
@@ -50,8 +53,19 @@ fn readme_quick_start_works() -> Result<()> {
     server.start(start, READY)?;
     let mut last_output = String::new();
     for block in steps {
+        if block.language == "console" {
+            for exchange in block.exchanges()? {
+                let output = terminal.run(&exchange.command)?;
+                // Ids, sizes and times vary, so only the first word of each line is compared.
+                let mut labels = output.lines().filter_map(|line| line.split(' ').next());
+                let mut expected = exchange.expected_output.lines().filter_map(|line| line.split(' ').next());
+                let is_printed = |label: &str| label.is_empty() || labels.any(|printed| printed == label);
+                ensure!(expected.all(is_printed), "{}: {output}", exchange.command);
+            }
+            continue;
+        }
         if !has_aws && block.lines.iter().any(|line| line.starts_with("aws ")) {
-            skipped("the S3 commands of the README", &[Some("there is no aws")]);
+            skipped("the S3 commands of the README", &[Some("Debian's aws is not installed")]);
             continue;
         }
         for line in block.lines.iter().filter(|line| !line.starts_with("export PATH=")) {
