@@ -4,12 +4,16 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 
 use crate::cluster::binary;
 use crate::wait::until;
+
+/// Longer than any injected delay, which strace may complete before it detaches.
+const DETACH_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the reason why strace is unavailable on this machine, or `None` if it can attach to a process.
 pub fn no_strace_here() -> Option<&'static str> {
@@ -83,6 +87,12 @@ impl Drop for SyscallFault {
         if let (Ok(None), Some(pid)) = (self.strace.try_wait(), pid) {
             let _ = kill_process(pid, Signal::TERM);
         }
+        // If the process exits at that moment, strace can wait for its main thread forever, without reaping the others.
+        let deadline = Instant::now() + DETACH_TIMEOUT;
+        while matches!(self.strace.try_wait(), Ok(None)) && Instant::now() < deadline {
+            std::thread::sleep(Duration::from_millis(5));
+        }
+        let _ = self.strace.kill();
         let _ = self.strace.wait();
     }
 }
