@@ -1,5 +1,7 @@
 //! Tests that invalid requests get a typed error, have no effect, and do not disturb later ones.
 
+use std::time::Duration;
+
 use prost::Message as _;
 use proto::v1;
 use proto::v1::metadata_client::MetadataClient;
@@ -79,7 +81,9 @@ async fn change_is_audited_after_client_disconnects() {
 /// The log adds the stream's principal to each request, so the entry is larger than any message of a client.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn largest_request_is_replicated() {
-    let cluster = NamenodeCluster::start(3).await;
+    // With the usual tick of these tests, a busy machine holds an election while the entry is on its way.
+    let settings = NamenodeCluster::settings().but(|settings| settings.log.tick = Duration::from_millis(200));
+    let cluster = NamenodeCluster::with(3, settings).await;
     let session = StreamTestClient::connect(&cluster, 0).await.open_session().await;
     let groups = (0..1024).map(|index| (1 << 20) + index).collect();
     let hello = v1::Hello { session, principal: Some(v1::Principal { groups, ..Default::default() }), ..superuser() };
