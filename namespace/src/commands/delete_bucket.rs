@@ -37,7 +37,7 @@ impl Operation for DeleteBucket {
             return Err(Error::NotEmpty { place: format!("bucket {name}") }.into());
         }
         end_versioning(txn, bucket.inode)?;
-        // The root outlives its bucket. This needs no level: an older member would remove its root, and stop for good.
+        // The root outlives its bucket. This needs no level: an older member would remove its root, and stop permanently.
         if !slot.is_root() {
             tree::detach(txn, &place, &slot, &row, true)?;
         }

@@ -60,7 +60,7 @@ pub(super) fn is_chunked(headers: &HeaderMap) -> bool {
     headers.get("x-amz-content-sha256").is_some_and(|value| value.as_bytes().starts_with(b"STREAMING-"))
 }
 
-/// Returns whether the body of a request is XML. That of a new bucket is left out, because only the host name tells it from an object.
+/// Returns whether the body of a request is XML. That of a new bucket is left out, because only the host name distinguishes it from an object.
 pub(super) fn is_xml(method: &Method, query: Option<&str>) -> bool {
     match *method {
         Method::PUT => has_parameter(query, &DOCUMENT_SUBRESOURCES) && !has_parameter(query, &["policy", "delete"]),

@@ -114,7 +114,7 @@ fn walk(reader: &mut Reader<&[u8]>) -> Result<(), String> {
             },
             Event::Empty(_) | Event::Comment(_) | Event::Decl(_) | Event::PI(_) | Event::DocType(_) => continue,
         };
-        // Text outside the root is no value, and is ignored.
+        // Text outside the root is not a value, and is ignored.
         if let Some(element) = open.last_mut() {
             element.text.push_str(text);
         }

@@ -89,7 +89,7 @@ impl LeaderTask for Repair {
         // The state is released before the proposals, which may wait for the installation of a snapshot.
         let has_backlog = self.plan(&mut round, &ctx.store.state().snapshot_for_scan())?;
         let pending = self.pending(ctx);
-        // A suspended repair plans nothing, so the last scan tells what is left.
+        // A suspended repair plans nothing, so the last scan shows what is left.
         let waiting = if is_suspended { ctx.status.redundancy.under_replicated() } else { 0 };
         ctx.status.counters.set_remaining(BackgroundTask::Repair, pending.max(waiting));
         if pending == 0 {
