@@ -295,7 +295,8 @@ pub(crate) async fn resume_mount(world: &mut OperatorState) -> Result<()> {
     let local = mount.path().join(path.trim_start_matches('/'));
 
     // If this process had the file open, starting the successor would close a copy, and wait for that successor.
-    let script = r#"exec 3>"$0" && echo text >&3 && sync "$0" && echo && read -r line"#;
+    // Only the write after the sync counts as lost.
+    let script = r#"exec 3>"$0" && echo text >&3 && sync "$0" && echo unsynced >&3 && echo && read -r line"#;
     let mut writer =
         Command::new("sh").args(["-c", script]).arg(&local).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
     writer.stdout.take().context("stdout is not piped")?.read_exact(&mut [0])?;
@@ -303,7 +304,7 @@ pub(crate) async fn resume_mount(world: &mut OperatorState) -> Result<()> {
     mount.restart(&world.cluster, &options)?;
     // Waiting closes the writer's stdin, which makes it exit.
     writer.wait()?;
-    ensure!(fs::read(&local)? == b"text\n", "check 5: fsync of a file succeeded");
+    ensure!(fs::read(&local)?.starts_with(b"text\n"), "check 5: fsync of a file succeeded");
 
     let commands = first_finding(world, "lost-writes", &path).await?;
     let metrics = http::get(world.cluster.web_address(&world.cluster.leader().await?)?, "/metrics", &[]).await?.text();
