@@ -150,7 +150,20 @@ impl NamenodeGroup {
     /// Runs `ashlar` with arguments that contain no spaces.
     pub(crate) async fn command(&self, arguments: &str) -> Result<Output> {
         let mut command = Command::new(&self.program);
-        command.args(arguments.split(' ')).env("ASHLAR_CONFIG", self.directory.path().join("client.toml"));
+        command.args(arguments.split(' '));
+        self.output_of(command).await
+    }
+
+    /// Like [`Self::command`], but on a terminal, where long reports are abridged. Errors are part of the standard output.
+    pub(crate) async fn command_on_terminal(&self, arguments: &str) -> Result<Output> {
+        let mut command = Command::new("script");
+        command.args(["--quiet", "--return", "--command", &format!("\"$PROGRAM\" {arguments}"), "/dev/null"]);
+        command.env("PROGRAM", &self.program).env("SHELL", "/bin/sh").env("NO_COLOR", "1");
+        self.output_of(command).await
+    }
+
+    async fn output_of(&self, mut command: Command) -> Result<Output> {
+        command.env("ASHLAR_CONFIG", self.directory.path().join("client.toml"));
         Ok(tokio::task::spawn_blocking(move || command.output()).await??)
     }
 

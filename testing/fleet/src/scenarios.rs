@@ -267,16 +267,12 @@ impl Fleet {
         Ok(())
     }
 
-    /// Records the time and the lines of a command, which may report an unhealthy cluster. Returns its output.
+    /// Records the time and the lines of a command on a terminal, which may report an unhealthy cluster. Returns its output.
     async fn time_command(&mut self, name: &str, arguments: &str) -> Result<String> {
         let started = Instant::now();
-        let output = self.namenodes.command(arguments).await?;
-        ensure!(
-            matches!(output.status.code(), Some(0 | 3)),
-            "ashlar {arguments}: {}",
-            String::from_utf8_lossy(&output.stderr)
-        );
+        let output = self.namenodes.command_on_terminal(arguments).await?;
         let text = String::from_utf8(output.stdout)?;
+        ensure!(matches!(output.status.code(), Some(0 | 3)), "ashlar {arguments}: {text}");
         self.record(format!("{name}: seconds"), started.elapsed().as_secs_f64());
         self.record(format!("{name}: lines"), text.lines().count() as f64);
         Ok(text)
