@@ -47,8 +47,14 @@ impl SyscallFault {
         }
         let mut strace = command.stdin(Stdio::null()).stderr(Stdio::null()).spawn().context("starting strace")?;
         let attach = until("strace is attached to all threads", async || {
-            ensure!(strace.try_wait()?.is_none(), "strace exited immediately; is ptrace permitted?");
-            is_traced(pid)
+            let has_ended = strace.try_wait()?.is_some();
+            let is_attached = is_traced(pid);
+            // A fault in the first traced thread can end the process before the others are traced.
+            if has_exited(pid) {
+                return Ok(true);
+            }
+            ensure!(!has_ended, "strace exited immediately; is ptrace permitted?");
+            is_attached
         });
         let attach = attach.await;
         let injection = Self { strace };
@@ -66,6 +72,12 @@ impl SyscallFault {
         fs::set_permissions(&program, Permissions::from_mode(0o755))?;
         Ok(program)
     }
+}
+
+/// Returns whether a process has exited, even if its parent has not waited for it yet.
+fn has_exited(pid: u32) -> bool {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok();
+    status.is_none_or(|status| status.lines().any(|line| line.starts_with("State:\tZ")))
 }
 
 /// Returns whether every thread of a process is traced.
