@@ -16,6 +16,7 @@ pub(crate) mod open_blocks;
 mod operations;
 pub(crate) mod other_server;
 pub(crate) mod precondition;
+mod reply_kind;
 pub(crate) mod sign_on;
 pub(crate) mod snapshots;
 pub(crate) mod watching;
@@ -556,61 +557,7 @@ impl Metadata {
     }
 
     pub(crate) fn unexpected(reply: &v1::reply::Result) -> Fault {
-        let name = match reply {
-            v1::reply::Result::Error(_) => "error",
-            v1::reply::Result::Done(_) => "done",
-            v1::reply::Result::Session(_) => "session",
-            v1::reply::Result::Attributes(_) => "attributes",
-            v1::reply::Result::Created(_) => "created",
-            v1::reply::Result::Block(_) => "block",
-            v1::reply::Result::Generation(_) => "generation",
-            v1::reply::Result::Lease(_) => "lease",
-            v1::reply::Result::RecordedValue(_) => "recorded value",
-            v1::reply::Result::Listing(_) => "listing",
-            v1::reply::Result::Opened(_) => "opened",
-            v1::reply::Result::Xattr(_) => "xattr",
-            v1::reply::Result::XattrNames(_) => "xattr names",
-            v1::reply::Result::Blocks(_) => "blocks",
-            v1::reply::Result::Written(_) => "written",
-            v1::reply::Result::ExtentMap(_) => "extent map",
-            v1::reply::Result::LockHolder(_) => "lock holder",
-            v1::reply::Result::DelegatedLocks(_) => "delegated locks",
-            v1::reply::Result::Object(_) => "object",
-            v1::reply::Result::KeyPage(_) => "key page",
-            v1::reply::Result::Buckets(_) => "buckets",
-            v1::reply::Result::AccessKeys(_) => "access keys",
-            v1::reply::Result::Trashed(_) => "trashed",
-            v1::reply::Result::TrashPage(_) => "trash page",
-            v1::reply::Result::Emptied(_) => "emptied",
-            v1::reply::Result::Upload(_) => "an upload",
-            v1::reply::Result::Part(_) => "a part",
-            v1::reply::Result::FoundUploads(_) => "uploads",
-            v1::reply::Result::Supergroup(_) => "supergroup",
-            v1::reply::Result::InForce(_) => "directory policy",
-            v1::reply::Result::Users(_) => "users",
-            v1::reply::Result::Grant(_) => "grant",
-            v1::reply::Result::Committed(_) => "committed",
-            v1::reply::Result::Snapshot(_) => "snapshot",
-            v1::reply::Result::SnapshotDirectories(_) => "snapshot directories",
-            v1::reply::Result::Difference(_) => "difference",
-            v1::reply::Result::SnapshotSpace(_) => "snapshot space",
-            v1::reply::Result::Path(_) => "path",
-            v1::reply::Result::GrantedFile(_) => "a granted file",
-            v1::reply::Result::Leases(_) => "leases",
-            v1::reply::Result::VersionPage(_) => "version page",
-            v1::reply::Result::HistoryPage(_) => "history page",
-            v1::reply::Result::InodeNames(_) => "names of an inode",
-            v1::reply::Result::ClassProgress(_) => "class progress",
-            v1::reply::Result::NewFileKey(_) => "key of a new file",
-            v1::reply::Result::Ancestors(_) => "ancestors",
-            v1::reply::Result::EncryptedDirectories(_) => "encrypted directories",
-            v1::reply::Result::FeedPage(_) => "feed page",
-            v1::reply::Result::EventPage(_) => "event page",
-            v1::reply::Result::Targets(_) => "targets",
-            v1::reply::Result::NotificationRules(_) => "notification rules",
-            v1::reply::Result::Subscriptions(_) => "subscriptions",
-            v1::reply::Result::NotificationPage(_) => "notification page",
-        };
+        let name = reply_kind::name_of(reply);
         Fault::Protocol { peer: "the namenode".to_owned(), problem: format!("unexpected reply of kind {name:?}") }
     }
 
