@@ -222,6 +222,27 @@ def test_controller_completes_the_volumes_of_a_copy(cluster, csi):
     assert cluster.run("fs", "ls", "/copy/volumes") == ""
 
 
+def test_damaged_record_is_reported_and_retried_alone(cluster, csi):
+    for name in ("sound", "damaged"):
+        csi.create(name, 8 * MIB, {"replication": "2"})
+        cluster.run("fs", "mkdir", "-p", f"/retry/volumes/{name}/data", "/retry/volume-records")
+    cluster.run("fs", "cp", "/k/volume-records/sound", "/retry/volume-records/")
+    assert cluster.attempt("fs", "put", "-", "/retry/volume-records/damaged", stdin="{").returncode == 0
+    cluster.spawn("retry", "csi", "--endpoint=/run/retry.sock", "--controller=/retry", f"--config={cluster.root}/client.toml")
+    finding = cluster.wait_for_finding("broken-gateway", "CSI controller of /retry")
+    assert "1 volume, such as damaged" in finding["what"]
+    assert quota_of(cluster, "/retry/volumes/sound") == 16 * MIB
+
+    # A controller that applied every record again would raise this quota.
+    cluster.run("fs", "quota", f"--space={MIB}", "/retry/volumes/sound")
+    lowered = quota_of(cluster, "/retry/volumes/sound")
+    cluster.run("fs", "cp", "--force", "/k/volume-records/damaged", "/retry/volume-records/")
+    cluster.wait_for_no_finding("broken-gateway")
+    assert quota_of(cluster, "/retry/volumes/damaged") == 16 * MIB
+    assert quota_of(cluster, "/retry/volumes/sound") == lowered < 16 * MIB
+    cluster.stop("retry")
+
+
 def test_volume_is_published_again_after_the_mount_was_killed(cluster, csi, tmp_path):
     volume = csi.create("kept")
     (csi.publish(volume, tmp_path / "a") / "file").write_text("data")

@@ -1,7 +1,9 @@
 //! Listing and ending sessions with `admin session`.
 
+use std::net::TcpListener;
+
 use anyhow::{Context, Result, ensure};
-use client::{AppendOptions, Code};
+use client::{Admin, AppendOptions, Code};
 use integration_tests::{ClusterOptions, TestCluster};
 use serde_json::Value;
 use types::Path;
@@ -29,5 +31,26 @@ async fn ending_a_session_releases_its_files() -> Result<()> {
     let unknown =
         cluster.ashlar(&["admin", "session", "end", &session]).expect_err("the session has already ended").to_string();
     ensure!(unknown.contains("there is no session"), "{unknown}");
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_first_page_waits_for_a_hung_namenode() -> Result<()> {
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
+    let holder = cluster.client().await?;
+    holder.mkdir(&Path::parse(b"/opens-a-session")?, Default::default()).await?;
+    // The kernel accepts connections to this socket, and nothing answers them.
+    let hung = TcpListener::bind("127.0.0.1:0")?;
+    hung.set_nonblocking(true)?;
+    let take_connections = || hung.incoming().map_while(Result::ok).count();
+    let mut config = cluster.client_config()?;
+    config.namenodes.push(hung.local_addr()?.to_string());
+    let admin = Admin::unconnected(&config);
+
+    let first_page = admin.sessions_after(None, 1).await?;
+    ensure!(first_page.len() == 1 && take_connections() > 0);
+    ensure!(admin.sessions().await?.iter().any(|session| session.id == first_page[0].id));
+    ensure!(take_connections() == 0, "a later page has looked for the leader again");
     cluster.finish(&[]).await
 }
