@@ -18,7 +18,7 @@ use crate::error::ConfigError;
 
 const FORMAT_VERSION: u32 = 1;
 /// The maximum wait for another process, whose renewal has shorter timeouts.
-const LOCK_TIMEOUT: Duration = Duration::from_secs(90);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(180);
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The location of a person's login to one cluster.

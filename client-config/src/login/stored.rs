@@ -75,14 +75,15 @@ impl StoredLoginSource {
         let gate = self.refresh_gate.acquire().await.expect("the semaphore is never closed");
         let client = provider::discover(&provider).await.map_err(flow_failure)?;
         let tokens = client.refresh(refresh_token).await.map_err(flow_failure)?;
-        record.refresh_token = tokens.refresh_token;
+        record.refresh_token = Some(tokens.refresh_token);
         locked.write(record).await?;
         drop(gate);
+        let id_token = tokens.id_token.map_err(flow_failure)?;
 
         let mut request = LoginRequest::default();
         request.is_renewal = true;
         let sent_at_ms = now_ms();
-        let accepted = self.cluster.sign_in(&record.key, &tokens.id_token, request).await.map_err(sign_in_failure)?;
+        let accepted = self.cluster.sign_in(&record.key, &id_token, request).await.map_err(sign_in_failure)?;
         let refresh_token = record.refresh_token.take();
         *record = LoginRecord::new(record.key.clone(), &accepted, sent_at_ms, provider.issuer, refresh_token);
         locked.write(record).await

@@ -7,14 +7,16 @@ mod device;
 mod error;
 
 use std::fmt;
+use std::time::Duration;
 
 use http::header::CONTENT_TYPE;
 use oauth2::basic::{
-    BasicErrorResponse, BasicRevocationErrorResponse, BasicTokenIntrospectionResponse, BasicTokenType,
+    BasicErrorResponse, BasicErrorResponseType, BasicRevocationErrorResponse, BasicTokenIntrospectionResponse,
+    BasicTokenType,
 };
 use oauth2::{
-    ClientId, EndpointNotSet, EndpointSet, ExtraTokenFields, RefreshToken, StandardRevocableToken,
-    StandardTokenResponse, TokenResponse, TokenUrl,
+    ClientId, EndpointNotSet, EndpointSet, ExtraTokenFields, RefreshToken, RequestTokenError, Scope,
+    StandardRevocableToken, StandardTokenResponse, TokenResponse, TokenUrl,
 };
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +26,9 @@ use crate::transport::{self, OAuthTransport};
 pub use code::CodeFlow;
 pub use device::DeviceFlow;
 pub use error::FlowError;
+
+/// The timeout of a refresh. It cannot be repeated, because the provider may have spent the refresh token.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The public settings of a provider, which the namenodes pass to clients.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,6 +57,20 @@ pub struct Tokens {
 impl fmt::Debug for Tokens {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Tokens").finish_non_exhaustive()
+    }
+}
+
+/// The result of a refresh that the provider has accepted.
+pub struct RefreshedTokens {
+    /// The token that signs in to the cluster. A provider need not issue one (OpenID Connect Core, 12.2).
+    pub id_token: Result<String, FlowError>,
+    /// The token for the next refresh: a new one, or else the same.
+    pub refresh_token: String,
+}
+
+impl fmt::Debug for RefreshedTokens {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RefreshedTokens").finish_non_exhaustive()
     }
 }
 
@@ -112,14 +131,23 @@ impl OidcClient {
         Ok(Self { name: name.clone(), issuer: issuer.clone(), scopes: scopes.clone(), discovery, oauth, transport })
     }
 
-    /// Obtains new tokens. The result always has a refresh token: a new one, which replaces the given one, or the same.
-    pub async fn refresh(&self, refresh_token: &str) -> Result<Tokens, FlowError> {
+    /// Obtains new tokens. The given refresh token may be spent, so the caller must store that of the result in any case.
+    pub async fn refresh(&self, refresh_token: &str) -> Result<RefreshedTokens, FlowError> {
         let token = RefreshToken::new(refresh_token.to_owned());
-        let reply = self.oauth.exchange_refresh_token(&token).request_async(&self.transport).await;
+        let transport = OAuthTransport(self.transport.0.clone().with_timeout(REFRESH_TIMEOUT));
+        let request = || self.oauth.exchange_refresh_token(&token);
+        // Some providers issue an ID token only if the request names the scope `openid`.
+        let scopes = self.scopes.iter().cloned().map(Scope::new);
+        let mut reply = request().add_scopes(scopes).request_async(&transport).await;
+        // Others refuse a scope that the sign-in did not grant. A request without scopes means the granted ones.
+        if let Err(RequestTokenError::ServerResponse(refusal)) = &reply
+            && *refusal.error() == BasicErrorResponseType::InvalidScope
+        {
+            reply = request().request_async(&transport).await;
+        }
         let reply = reply.map_err(|error| FlowError::from_request(&self.name, error, &[refresh_token]))?;
-        let mut tokens = self.tokens(&reply)?;
-        tokens.refresh_token.get_or_insert_with(|| refresh_token.to_owned());
-        Ok(tokens)
+        let refresh_token = refresh_token_of(&reply).unwrap_or_else(|| refresh_token.to_owned());
+        Ok(RefreshedTokens { id_token: self.id_token_of(&reply), refresh_token })
     }
 
     /// Revokes a refresh token (RFC 7009). It does nothing if the provider does not offer revocation.
@@ -142,9 +170,17 @@ impl OidcClient {
     }
 
     fn tokens(&self, reply: &TokenReply) -> Result<Tokens, FlowError> {
-        let id_token = reply.extra_fields().id_token.clone().filter(|token| !token.is_empty());
-        let missing = || FlowError::failed(&self.name, "it issued no ID token; allow the scope openid for the client");
-        let refresh_token = reply.refresh_token().map(|token| token.secret().clone()).filter(|token| !token.is_empty());
-        Ok(Tokens { id_token: id_token.ok_or_else(missing)?, refresh_token })
+        Ok(Tokens { id_token: self.id_token_of(reply)?, refresh_token: refresh_token_of(reply) })
     }
+
+    fn id_token_of(&self, reply: &TokenReply) -> Result<String, FlowError> {
+        let id_token = reply.extra_fields().id_token.clone().filter(|token| !token.is_empty());
+        id_token.ok_or_else(|| {
+            FlowError::failed(&self.name, "it issued no ID token; allow the scope openid for the client")
+        })
+    }
+}
+
+fn refresh_token_of(reply: &TokenReply) -> Option<String> {
+    reply.refresh_token().map(|token| token.secret().clone()).filter(|token| !token.is_empty())
 }

@@ -23,7 +23,7 @@ mod transport;
 
 pub use claims::VerifiedToken;
 pub use error::VerifyError;
-pub use flow::{CodeFlow, DeviceFlow, FlowError, OidcClient, ProviderEndpoint, Tokens};
+pub use flow::{CodeFlow, DeviceFlow, FlowError, OidcClient, ProviderEndpoint, RefreshedTokens, Tokens};
 pub use providers::{ProviderHealth, Providers};
 pub use settings::ProviderSettings;
 pub use token::MAX_TOKEN;

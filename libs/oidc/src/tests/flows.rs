@@ -93,9 +93,28 @@ async fn refresh_keeps_the_token_unless_it_is_replaced() {
     issuer.script("/token", [issued(&json!({})), issued(&json!({ "refresh_token": null }))]);
     for expected in ["NEW", "OLD"] {
         let tokens = client.refresh("OLD").await.expect("the refresh succeeds");
-        assert_eq!(tokens.refresh_token.as_deref(), Some(expected));
+        assert_eq!(tokens.refresh_token, expected);
     }
     assert_eq!(issuer.requests("/token")[0]["refresh_token"], "OLD");
+}
+
+#[tokio::test]
+async fn refresh_without_an_id_token_returns_its_refresh_token() {
+    let (issuer, client) = start().await;
+    issuer.script("/token", [issued(&json!({ "id_token": null }))]);
+    let tokens = client.refresh("OLD").await.expect("the refresh succeeds");
+    assert_eq!(tokens.refresh_token, "NEW");
+    assert_contains(&tokens.id_token.expect_err("there is none"), "no ID token");
+}
+
+#[tokio::test]
+async fn refresh_names_the_scopes_unless_they_are_refused() {
+    let (issuer, client) = start().await;
+    issuer.script("/token", [refusal("invalid_scope"), issued(&json!({}))]);
+    assert_eq!(client.refresh("OLD").await.expect("the refresh succeeds").id_token.as_deref(), Ok("ID"));
+    let requests = issuer.requests("/token");
+    assert_eq!(requests[0]["scope"], "openid profile offline_access");
+    assert_eq!((requests[1].get("scope"), requests[1]["refresh_token"].as_str()), (None, "OLD"));
 }
 
 #[tokio::test]
@@ -109,7 +128,6 @@ async fn failures_are_classified_and_reveal_no_secret() {
         (refusal("temporarily_unavailable"), "Unreachable", "temporarily_unavailable"),
         (reply(200, &json!("SECRET")), "Unreachable", "not an OAuth message"),
         (refusal("invalid_client"), "Failed", "invalid_client"),
-        (issued(&json!({ "id_token": null })), "Failed", "no ID token"),
     ] {
         issuer.script("/token", [response]);
         let error = client.refresh("SECRET").await.expect_err("the refresh fails");
