@@ -2,6 +2,7 @@
 //! It also has the reader for all certificates and their keys.
 
 mod pem;
+mod verifier;
 
 use std::error::Error;
 use std::fs::File;
@@ -9,11 +10,14 @@ use std::io::Read as _;
 use std::path::Path;
 use std::sync::Arc;
 
+use rustls::client::WebPkiServerVerifier;
+use rustls::crypto::ring::default_provider;
 use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, RootCertStore};
 use types::text::io_reason;
 
 pub use pem::{PemError, PemFile};
+use verifier::{AUTHORITY_AS_SERVER, ConfiguredVerifier};
 
 /// The size of the largest file that is read. The authorities of a system take less than 1 MiB.
 const MAX_FILE_BYTES: u64 = 16 << 20;
@@ -31,41 +35,55 @@ pub enum AuthorityError {
 
 /// A set of certificate authorities.
 #[derive(Debug)]
-pub struct TrustedAuthorities(RootCertStore);
+pub struct TrustedAuthorities {
+    roots: Arc<RootCertStore>,
+    /// The certificates of a `ca_file`. It is empty for the authorities of the system.
+    configured: Vec<CertificateDer<'static>>,
+}
 
 impl TrustedAuthorities {
     /// Returns the empty set, for a client that does not use TLS.
     pub fn none() -> Self {
-        Self(RootCertStore::empty())
+        Self { roots: Arc::new(RootCertStore::empty()), configured: Vec::new() }
     }
 
     /// Reads the authorities of this machine, and skips the unusable ones. It blocks.
     pub fn of_system() -> Self {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        Self(roots)
+        Self { roots: Arc::new(roots), configured: Vec::new() }
     }
 
     /// Returns the authorities in a text, which must all be valid.
     pub fn from_pem(pem: &str) -> Result<Self, AuthorityError> {
         let mut roots = RootCertStore::empty();
-        for certificate in parse_certificates(pem.as_bytes())? {
-            roots.add(certificate).map_err(AuthorityError::Invalid)?;
+        let configured = parse_certificates(pem.as_bytes())?;
+        for certificate in &configured {
+            roots.add(certificate.clone()).map_err(AuthorityError::Invalid)?;
         }
-        Ok(Self(roots))
+        Ok(Self { roots: Arc::new(roots), configured })
     }
 
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.roots.is_empty()
     }
 
     /// Returns the configuration of a client that has no certificate of its own.
     pub fn into_client_config(self) -> ClientConfig {
-        ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()))
             .with_safe_default_protocol_versions()
-            .expect("ring supports the default versions of TLS")
-            .with_root_certificates(self.0)
-            .with_no_client_auth()
+            .expect("ring supports the default versions of TLS");
+        match self.verifier() {
+            Some(verifier) => builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)),
+            None => builder.with_root_certificates(self.roots),
+        }
+        .with_no_client_auth()
+    }
+
+    /// Returns the verifier of servers, or `None` if there is no authority.
+    fn verifier(&self) -> Option<ConfiguredVerifier> {
+        let builder = WebPkiServerVerifier::builder_with_provider(self.roots.clone(), Arc::new(default_provider()));
+        Some(ConfiguredVerifier { standard: builder.build().ok()?, configured: self.configured.clone() })
     }
 }
 
@@ -105,7 +123,13 @@ pub fn describe_failure(mut error: &(dyn Error + 'static), remedy: &str) -> Stri
         error = source;
     }
     let cause = error.to_string();
-    if cause.contains("UnknownIssuer") { format!("{cause}; {remedy}") } else { cause }
+    if cause.contains(AUTHORITY_AS_SERVER) {
+        format!("invalid peer certificate: it is self-signed, or that of an authority, and is not trusted; {remedy}")
+    } else if cause.contains("UnknownIssuer") {
+        format!("{cause}; {remedy}")
+    } else {
+        cause
+    }
 }
 
 #[cfg(test)]
@@ -125,7 +149,7 @@ mod tests {
             format!("# Root\n{first}{key}\n{}", second.trim_end()),
             format!("\u{feff}{first}\u{feff}{second}").replace('\n', "\r\n"),
         ] {
-            assert_eq!(TrustedAuthorities::from_pem(&bundle).expect("a bundle").0.len(), 2, "{bundle}");
+            assert_eq!(TrustedAuthorities::from_pem(&bundle).expect("a bundle").roots.len(), 2, "{bundle}");
         }
     }
 

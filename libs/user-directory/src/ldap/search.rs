@@ -1,5 +1,6 @@
 //! Sends one search to an LDAP server, with a timeout and a limit on its result.
 
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use ldap3::{Ldap, LdapError, Scope, SearchEntry, SearchOptions};
@@ -39,6 +40,10 @@ impl From<LdapError> for ServerError {
         let text = match error {
             LdapError::Timeout { .. } => return Self::Timeout,
             LdapError::OpSend { .. } | LdapError::ResultRecv { .. } | LdapError::EndOfStream => return Self::Closed,
+            // The handshake reports an untrusted certificate in this way.
+            LdapError::Io { source } if source.kind() == ErrorKind::InvalidData => {
+                tls_trust::describe_failure(&source, "set ca_file to the server's authority or certificate")
+            }
             LdapError::Io { source } => types::text::io_reason(&source),
             LdapError::LdapResult { result } => result.to_string(),
             other => other.to_string(),
