@@ -1,6 +1,7 @@
 //! Connects to one of the LDAP servers with TLS, and runs a lookup there.
 
 mod entries;
+mod ranges;
 mod search;
 
 use std::panic::AssertUnwindSafe;

@@ -3,15 +3,17 @@
 //! Each search names a batch of entries, so that neither the size limit of a server nor the size of the whole directory
 //! matters. The members of a group are read once, however many batches it has members in.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use ldap3::{SearchEntry, ldap_escape};
 
+use super::ranges::RangedValues;
 use super::search::{Search, ServerError};
 use crate::listing::{self, DirectoryUser, ListedEntry, Listing};
 
 /// The number of values in one filter.
 const BATCH: usize = 200;
+const MEMBERS: &str = "memberUid";
 const INVALID_ID: &str = "its uidNumber or gidNumber is missing or invalid";
 
 /// A search for the entries of `class` whose attribute `key` has one of several values.
@@ -24,9 +26,9 @@ struct BatchQuery {
 const USERS_BY_NAME: BatchQuery =
     BatchQuery { class: "posixAccount", key: "uid", attributes: &["uid", "uidNumber", "gidNumber"] };
 const GROUPS_BY_NAME: BatchQuery = BatchQuery { class: "posixGroup", key: "cn", attributes: &["cn", "gidNumber"] };
-const GROUPS_BY_MEMBER: BatchQuery = BatchQuery { key: "memberUid", ..GROUPS_BY_NAME };
+const GROUPS_BY_MEMBER: BatchQuery = BatchQuery { key: MEMBERS, ..GROUPS_BY_NAME };
 const GROUPS_BY_GID: BatchQuery = BatchQuery { key: "gidNumber", ..GROUPS_BY_NAME };
-const MEMBERS_BY_GID: BatchQuery = BatchQuery { attributes: &["gidNumber", "memberUid"], ..GROUPS_BY_GID };
+const MEMBERS_BY_GID: BatchQuery = BatchQuery { attributes: &["gidNumber", MEMBERS], ..GROUPS_BY_GID };
 
 impl BatchQuery {
     fn filter(&self, values: &[String]) -> String {
@@ -111,32 +113,66 @@ async fn find_users(server: &mut impl Search, names: &[String], found: &mut List
 /// Adds the groups to the users that were found. Returns the gids of all their groups, including the primary ones.
 async fn find_memberships(server: &mut impl Search, found: &mut Listing) -> Result<BTreeSet<u32>, ServerError> {
     let names: Vec<String> = found.users.keys().cloned().collect();
-    let mut gids = BTreeSet::new();
-    for name in GROUPS_BY_MEMBER.try_each(server, &names, |entry| gids.extend(id(entry, "gidNumber"))).await? {
-        found.users.insert(name, ListedEntry::Unusable("it is in more groups than one search returns"));
-    }
-    let mut add_member = |name: &String, gid: u32| {
-        if let Some(ListedEntry::Usable(user)) = found.users.get_mut(name) {
-            user.groups.push(gid);
+    // A first sign-in does not wait for the members of large groups.
+    let undecided = if names.len() == 1 { BTreeSet::from_iter(names) } else { read_members(server, found).await? };
+    for name in undecided {
+        let gids = groups_with_members(server, std::slice::from_ref(&name), found).await?;
+        if let Some(ListedEntry::Usable(user)) = found.users.get_mut(&name) {
+            user.groups = gids.into_iter().collect();
         }
-    };
-    if let [name] = &names[..] {
-        // A first sign-in does not wait for the members of large groups.
-        gids.iter().for_each(|gid| add_member(name, *gid));
-    } else {
-        let add_members = |entry: &SearchEntry| {
-            if let Some(gid) = id(entry, "gidNumber") {
-                values(entry, "memberUid").iter().for_each(|name| add_member(name, gid));
-            }
-        };
-        MEMBERS_BY_GID.each(server, &decimal(&gids), add_members).await?;
     }
+    let mut gids = BTreeSet::new();
     for user in found.users.values() {
         if let ListedEntry::Usable(user) = user {
             gids.insert(user.gid);
+            gids.extend(&user.groups);
         }
     }
     Ok(gids)
+}
+
+/// Returns the gids of the groups that list any of these users, by the matching rules of the server.
+async fn groups_with_members(
+    server: &mut impl Search,
+    names: &[String],
+    found: &mut Listing,
+) -> Result<BTreeSet<u32>, ServerError> {
+    let mut gids = BTreeSet::new();
+    for name in GROUPS_BY_MEMBER.try_each(server, names, |entry| gids.extend(id(entry, "gidNumber"))).await? {
+        found.users.insert(name, ListedEntry::Unusable("it is in more groups than one search returns"));
+    }
+    Ok(gids)
+}
+
+/// Adds the groups that list the exact names of the users, which saves a search for each user.
+///
+/// Returns the users that a group spells differently. Only the server knows whether such a value matches.
+async fn read_members(server: &mut impl Search, found: &mut Listing) -> Result<BTreeSet<String>, ServerError> {
+    let names: Vec<String> = found.users.keys().cloned().collect();
+    let gids = groups_with_members(server, &names, found).await?;
+    let mut groups = Vec::new();
+    let collect = |entry: &SearchEntry| {
+        groups.extend(id(entry, "gidNumber").map(|gid| (gid, RangedValues::of(entry, MEMBERS))));
+    };
+    MEMBERS_BY_GID.each(server, &decimal(&gids), collect).await?;
+    let mut spellings: HashMap<String, Vec<&String>> = HashMap::new();
+    names.iter().for_each(|name| spellings.entry(folded(name)).or_default().push(name));
+    let mut undecided = BTreeSet::new();
+    for (gid, members) in groups {
+        for member in members.complete(server, &GROUPS_BY_GID.filter(&[gid.to_string()])).await? {
+            if let Some(ListedEntry::Usable(user)) = found.users.get_mut(&member) {
+                user.groups.push(gid);
+            }
+            let similar = spellings.get(&folded(&member)).into_iter().flatten();
+            undecided.extend(similar.filter(|name| ***name != member).map(|name| (*name).clone()));
+        }
+    }
+    Ok(undecided)
+}
+
+/// Returns a name without what the matching rules of LDAP may ignore: case, and surrounding spaces.
+fn folded(name: &str) -> String {
+    name.trim().to_lowercase()
 }
 
 fn values<'e>(entry: &'e SearchEntry, attribute: &str) -> &'e [String] {

@@ -27,6 +27,8 @@ pub(super) enum ServerError {
     Malformed,
     #[error("a search exceeds the size limit")]
     TooManyEntries,
+    #[error("the members of a large group have changed while they were read")]
+    UnstableRange,
     #[error("the entry in the setting base does not exist, or bind_dn may not read it")]
     NoBase,
     #[error("the bind was refused ({0}); check bind_dn and bind_password_file")]
@@ -55,7 +57,7 @@ impl From<LdapError> for ServerError {
 /// A server that can be searched.
 pub(super) trait Search {
     /// Returns all entries that match a filter, or fails.
-    async fn search(&mut self, filter: &str, attributes: &[&'static str]) -> Result<Vec<SearchEntry>, ServerError>;
+    async fn search(&mut self, filter: &str, attributes: &[&str]) -> Result<Vec<SearchEntry>, ServerError>;
 }
 
 /// Searches the tree below `base`. References to other servers are not followed.
@@ -65,7 +67,7 @@ pub(super) struct LdapSearch<'a> {
 }
 
 impl Search for LdapSearch<'_> {
-    async fn search(&mut self, filter: &str, attributes: &[&'static str]) -> Result<Vec<SearchEntry>, ServerError> {
+    async fn search(&mut self, filter: &str, attributes: &[&str]) -> Result<Vec<SearchEntry>, ServerError> {
         let search = async {
             let ldap = self.ldap.with_search_options(SearchOptions::new().sizelimit(MAX_ENTRIES.into()));
             let attributes: Vec<String> = attributes.iter().map(ToString::to_string).collect();

@@ -13,6 +13,10 @@ struct FakeServer {
     searches: usize,
     sent_values: usize,
     fails_at: Option<usize>,
+    /// The number of values above which an attribute is returned in ranges.
+    range_size: Option<usize>,
+    /// The search before which the last entry loses its first member.
+    shrinks_at: Option<usize>,
 }
 
 const SIZE_LIMIT: usize = 500;
@@ -28,7 +32,7 @@ impl FakeServer {
             }
         }
         let attrs = attributes.iter().map(|(name, values)| ((*name).to_owned(), values.clone())).collect();
-        self.entries.push(SearchEntry { dn: String::new(), attrs, bin_attrs: HashMap::new() });
+        self.entries.push(SearchEntry { dn: self.entries.len().to_string(), attrs, bin_attrs: HashMap::new() });
     }
 
     fn add_user(&mut self, name: &str, uid: &str, gid: &str) {
@@ -40,16 +44,31 @@ impl FakeServer {
         self.add("posixGroup", &[("cn", names(&[name])), ("gidNumber", vec![gid.to_string()]), ("memberUid", members)]);
     }
 
+    /// Returns a requested attribute of an entry, with its description.
+    fn select(&self, entry: &SearchEntry, requested: &str) -> Option<(String, Vec<String>)> {
+        let (name, range) = requested.split_once(";range=").unwrap_or((requested, "0-*"));
+        let first: usize = range.strip_suffix("-*")?.parse().ok()?;
+        let values = entry.attrs.get(name)?;
+        let Some(size) = self.range_size.filter(|size| first > 0 || values.len() > *size) else {
+            return Some((name.to_uppercase(), values.clone()));
+        };
+        let last = if first + size < values.len() { (first + size - 1).to_string() } else { "*".to_owned() };
+        Some((format!("{name};range={first}-{last}"), values.iter().skip(first).take(size).cloned().collect()))
+    }
+
     fn look_up(&mut self, users: &[String], groups: &[String]) -> Result<Listing, ServerError> {
         look_up(self, users, groups).now_or_never().expect("the server never waits")
     }
 }
 
 impl Search for FakeServer {
-    async fn search(&mut self, filter: &str, attributes: &[&'static str]) -> Result<Vec<SearchEntry>, ServerError> {
+    async fn search(&mut self, filter: &str, attributes: &[&str]) -> Result<Vec<SearchEntry>, ServerError> {
         self.searches += 1;
         if self.fails_at == Some(self.searches) {
             return Err(ServerError::Closed);
+        }
+        if self.shrinks_at == Some(self.searches) {
+            self.entries.last_mut().and_then(|group| group.attrs.get_mut("memberUid")).expect("a group").remove(0);
         }
         let inner = filter.strip_prefix("(&(objectClass=").and_then(|rest| rest.strip_suffix(")))"));
         let (class, terms) = inner.and_then(|inner| inner.split_once(")(|(")).expect("the filter has one form");
@@ -60,10 +79,10 @@ impl Search for FakeServer {
         }
         let mut entries = Vec::new();
         for position in matches {
-            let selected = self.entries[position].attrs.iter().filter(|(name, _)| attributes.contains(&name.as_str()));
-            let attrs: HashMap<_, _> = selected.map(|(name, values)| (name.to_uppercase(), values.clone())).collect();
+            let entry = &self.entries[position];
+            let attrs: HashMap<_, _> = attributes.iter().filter_map(|name| self.select(entry, name)).collect();
             self.sent_values += attrs.values().map(Vec::len).sum::<usize>();
-            entries.push(SearchEntry { dn: String::new(), attrs, bin_attrs: HashMap::new() });
+            entries.push(SearchEntry { dn: entry.dn.clone(), attrs, bin_attrs: HashMap::new() });
         }
         Ok(entries)
     }
@@ -95,6 +114,50 @@ fn one_user_and_many_users_get_the_same_groups() {
     assert_eq!(Vec::from_iter(one.groups.keys()), ["research", "staff"]);
     assert_eq!(Vec::from_iter(many.users.into_values()), [user(2001, 3000, &[3001]), user(2002, 3000, &[3002])]);
     assert_eq!(many.groups["sales"], ListedEntry::Usable(3002));
+}
+
+#[test]
+fn server_decides_whether_another_spelling_is_a_member() {
+    let mut server = company();
+    server.add_group("ignored case", 3003, names(&["ANN"]));
+    server.add_group("significant space", 3004, names(&["ann ", "bob"]));
+    for users in [names(&["ann"]), names(&["ann", "bob"])] {
+        assert_eq!(server.look_up(&users, &[]).expect("an answer").users["ann"], user(2001, 3000, &[3001, 3003]));
+    }
+}
+
+/// Returns a server with ranges of three values, and the users that form its group 3001.
+fn large_group(members: usize) -> (FakeServer, Vec<String>) {
+    let mut server = FakeServer { range_size: Some(3), ..FakeServer::default() };
+    let users: Vec<String> = (0..members).map(|number| format!("user{number}")).collect();
+    users.iter().for_each(|name| server.add_user(name, "2001", "3000"));
+    server.add_group("everyone", 3001, users.clone());
+    (server, users)
+}
+
+#[test]
+fn members_are_read_from_all_ranges() {
+    for members in 2..=9 {
+        let (mut server, users) = large_group(members);
+        let found = server.look_up(&users, &[]).expect("an answer");
+        assert_eq!(Vec::from_iter(found.users.into_values()), vec![user(2001, 3000, &[3001]); members]);
+    }
+}
+
+/// Checks invariant 1.
+#[test]
+fn removal_between_two_ranges_costs_no_other_member_its_group() {
+    let (mut server, users) = large_group(9);
+    server.look_up(&users, &[]).expect("an answer");
+    let mut failures = 0;
+    for search in 1..=server.searches {
+        let result = FakeServer { shrinks_at: Some(search), ..large_group(9).0 }.look_up(&users, &[]);
+        match result {
+            Ok(found) => assert!(users[1..].iter().all(|name| found.users[name] == user(2001, 3000, &[3001]))),
+            Err(_) => failures += 1,
+        }
+    }
+    assert_eq!(failures, 3, "each further range notices it");
 }
 
 /// Checks invariant 2.
