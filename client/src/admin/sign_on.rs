@@ -71,7 +71,7 @@ pub(crate) struct DirectoryStatus {
     pub(crate) source: String,
     /// The error of the last request, if that failed.
     pub(crate) error: Option<String>,
-    /// The reason why the last refresh was not applied, if it was discarded.
+    /// The reason why the departures of the last refresh were not applied.
     pub(crate) discarded_round: Option<String>,
     /// Descriptions of the first entries whose name or id conflicts with an account of the cluster.
     pub(crate) conflicts: Vec<String>,

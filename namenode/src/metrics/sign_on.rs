@@ -34,7 +34,7 @@ impl SignOnMetrics {
         registry.register("provider_failing", help, self.provider_failing.clone());
         let help = "The clock of an identity provider minus that of this member";
         registry.register("provider_clock_offset_seconds", help, self.clock_offset.clone());
-        let help = "Whether the last request to the directory has failed, or its last refresh was discarded (leader)";
+        let help = "Whether the last request to the directory has failed, or departures are held back (leader)";
         registry.register("directory_failing", help, self.directory_failing.clone());
         let help = "Entries of the directory whose name or id conflicts with an account of the cluster (leader)";
         registry.register("directory_conflicts", help, self.directory_conflicts.clone());

@@ -57,7 +57,7 @@ fn check_directory(directory: &DirectoryStatus, findings: &mut Vec<HealthFinding
             .push(finding.with_consequence("known users keep their groups; new users and changes are not imported"));
     }
     if let Some(reason) = discarded_round {
-        let description = format!("the last refresh from the directory {source} was discarded: {reason}");
+        let description = format!("departures from the directory {source} are held back: {reason}");
         let remedy = "repair the directory; if the users have really left, disable them";
         let finding = HealthFinding::notice(Cause::Directory, description, remedy)
             .with_consequence("users that have left the directory still have access");

@@ -1,7 +1,7 @@
 //! Imports users and groups from the directory at their first use, and keeps them current. Only the leader does this.
 //!
 //! Invariants, cited by tests:
-//! 1. A failed lookup changes nothing, and neither does a refresh in which many users vanish.
+//! 1. A failed lookup changes nothing. A refresh in which many users vanish removes no account.
 //! 2. No id below `min_id` is imported, and only `admin_group` grants the supergroup.
 //! 3. The id of an account never changes.
 
@@ -163,7 +163,7 @@ impl DirectorySync {
         let mut names = known.directory_names();
         names.extend(self.progress.lock().conflicting_requests(Instant::now()));
         if names.is_empty() && self.settings.admin_group.is_none() {
-            self.progress.lock().record_refresh(Vec::new(), Instant::now());
+            self.progress.lock().record_refresh(Vec::new(), None, Instant::now());
             return Ok(());
         }
         let result = self.look_up(names).await;
@@ -185,24 +185,17 @@ impl DirectorySync {
     ) -> Result<(), Status> {
         let rules = self.rules();
         let plan = tokio::task::spawn_blocking(move || plan::plan_round(&known, &listing, &rules)).await;
-        let mut plan = match plan.map_err(|error| Status::internal(error.to_string()))? {
-            Ok(plan) => plan,
-            Err(vanished) => {
-                if self.progress.lock().record_discarded_refresh(vanished.to_string(), Instant::now()) {
-                    warn!(
-                        users = vanished.names.join(" "),
-                        "a refresh from the directory is discarded: many users are missing"
-                    );
-                }
-                return Ok(());
-            }
-        };
+        let mut plan = plan.map_err(|error| Status::internal(error.to_string()))?;
         let departed_users = plan.changes.departed_users.clone();
         plan.conflicts.extend(state::apply(service, plan.changes).await?);
         for user in departed_users {
             info!(user, "a user has left the directory, and is disabled");
         }
-        self.progress.lock().record_refresh(plan.conflicts, Instant::now());
+        let held_back = plan.vanished.as_ref().map(ToString::to_string);
+        let is_new = self.progress.lock().record_refresh(plan.conflicts, held_back, Instant::now());
+        if let Some(vanished) = plan.vanished.filter(|_| is_new) {
+            warn!(users = vanished.names.join(" "), "many users are missing from the directory, and stay enabled");
+        }
         Ok(())
     }
 

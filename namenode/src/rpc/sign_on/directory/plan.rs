@@ -1,6 +1,6 @@
 //! Compares the accounts of the cluster with the entries of the directory, and decides what changes. It has no IO.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use namespace::command::{Principal, SyncDirectory};
@@ -109,9 +109,11 @@ pub(super) struct SyncPlan {
     /// The lists may be longer than one command allows. The state machine refuses ids that other accounts have.
     pub(super) changes: SyncDirectory,
     pub(super) conflicts: Vec<SkippedEntry>,
+    /// The departures that are held back.
+    pub(super) vanished: Option<VanishedUsers>,
 }
 
-/// The reason why a round is discarded: so many users are missing that the directory may be failing.
+/// Users that are missing in such numbers that the directory may be failing.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct VanishedUsers {
     pub(super) names: Vec<String>,
@@ -133,18 +135,18 @@ impl fmt::Display for VanishedUsers {
     }
 }
 
-/// Plans a refresh of all accounts, unless too many users vanish (invariant 1). Disabled users do not count.
-pub(super) fn plan_round(
-    known: &KnownAccounts,
-    listing: &Listing,
-    rules: &ImportRules,
-) -> Result<SyncPlan, VanishedUsers> {
+/// Plans a refresh of all accounts. If too many users vanish, nothing is concluded from an absence (invariant 1), but the entries
+/// that were returned still apply. Disabled users do not count.
+pub(super) fn plan_round(known: &KnownAccounts, listing: &Listing, rules: &ImportRules) -> SyncPlan {
     let mut plan = plan(known, listing, rules);
     let total = known.directory_users().filter(|(_, row)| !row.is_disabled()).count();
     let vanished = plan.changes.departed_users.iter().filter(|name| !known.users[*name].is_disabled());
     let names: Vec<String> = vanished.cloned().collect();
     if names.len() > total / 2 || names.len() > TOLERATED_DEPARTURES.max(total / 10) {
-        return Err(VanishedUsers { names, total });
+        plan.vanished = Some(VanishedUsers { names, total });
+        plan.changes.departed_users.clear();
+        let renamed: BTreeSet<u32> = plan.changes.groups.iter().map(|(_, gid)| *gid).collect();
+        plan.changes.dropped_groups.retain(|name| renamed.contains(&known.groups[name].gid));
     }
     if let Some(name) = &rules.admin_group {
         let mut report = |reason: &str| plan.conflicts.push((AccountName::Group(name.clone()), reason.to_owned()));
@@ -154,7 +156,7 @@ pub(super) fn plan_round(
             report("admin_group has no effect until a supergroup is set; use ashlar admin supergroup");
         }
     }
-    Ok(plan)
+    plan
 }
 
 /// Returns the changes that make the known accounts follow a listing.

@@ -13,7 +13,7 @@ const MISS_LIFETIME: Duration = Duration::from_secs(10);
 const PROBE_INTERVAL: Duration = Duration::from_secs(30);
 /// The interval between contacts with a directory that fails, and between refreshes that the cluster cannot take.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// The time after which a refresh that has failed or was discarded is repeated.
+/// The time after which a refresh that has failed, or has held back departures, is repeated.
 const REFRESH_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// The time for which a requested name that conflicts is reported, and tried again by each refresh.
 const REQUEST_LIFETIME: Duration = Duration::from_secs(3600);
@@ -31,7 +31,8 @@ pub(super) struct SyncProgress {
     contact_error: Option<String>,
     /// The error of the last refresh, which a successful probe must not hide.
     refresh_error: Option<String>,
-    discarded_round: Option<String>,
+    /// The reason why the departures of the last refresh were not applied.
+    held_back: Option<String>,
     conflicts: BTreeMap<AccountName, String>,
     /// The times at which names that conflict were last requested.
     requests: BTreeMap<AccountName, Instant>,
@@ -47,7 +48,7 @@ impl SyncProgress {
             next_probe: None,
             contact_error: None,
             refresh_error: None,
-            discarded_round: None,
+            held_back: None,
             conflicts: BTreeMap::new(),
             requests: BTreeMap::new(),
             misses: HashMap::new(),
@@ -59,7 +60,7 @@ impl SyncProgress {
         v1::DirectoryStatus {
             source,
             error: self.contact_error.as_ref().or(self.refresh_error.as_ref()).cloned().unwrap_or_default(),
-            discarded_round: self.discarded_round.clone().unwrap_or_default(),
+            discarded_round: self.held_back.clone().unwrap_or_default(),
             conflicts: conflicts.map(|(name, reason)| format!("{name}: {reason}")).collect(),
             conflict_count: self.conflicts.len() as u64,
         }
@@ -81,23 +82,23 @@ impl SyncProgress {
         has_changed
     }
 
-    pub(super) fn record_refresh(&mut self, conflicts: Vec<SkippedEntry>, now: Instant) {
-        self.next_refresh = Some(now + self.refresh_interval);
+    /// Records a round, with the reason why its departures were held back. Returns whether that reason has changed.
+    pub(super) fn record_refresh(
+        &mut self,
+        conflicts: Vec<SkippedEntry>,
+        held_back: Option<String>,
+        now: Instant,
+    ) -> bool {
+        let wait = if held_back.is_some() { REFRESH_RETRY_INTERVAL } else { self.refresh_interval };
+        self.next_refresh = Some(self.after(now, wait));
         self.refresh_error = None;
-        self.discarded_round = None;
         self.conflicts = conflicts.into_iter().collect();
+        std::mem::replace(&mut self.held_back, held_back) != self.held_back
     }
 
     pub(super) fn record_failed_refresh(&mut self, error: String, now: Instant) {
         self.next_refresh = Some(self.after(now, REFRESH_RETRY_INTERVAL));
         self.refresh_error = Some(error);
-    }
-
-    /// Records a round that was not applied. Returns whether the reason is new.
-    pub(super) fn record_discarded_refresh(&mut self, reason: String, now: Instant) -> bool {
-        self.next_refresh = Some(self.after(now, REFRESH_RETRY_INTERVAL));
-        self.refresh_error = None;
-        self.discarded_round.replace(reason) != self.discarded_round
     }
 
     pub(super) fn postpone_refresh(&mut self, now: Instant) {
@@ -146,7 +147,7 @@ mod tests {
         assert!(!progress.is_refresh_due(now) && progress.is_refresh_due(now + REFRESH_RETRY_INTERVAL));
         assert!(progress.record_contact(None, now));
         assert_eq!(progress.status(String::new()).error, "down");
-        progress.record_refresh(Vec::new(), now);
+        progress.record_refresh(Vec::new(), None, now);
         assert_eq!(progress.status(String::new()).error, "");
         assert!(!progress.is_refresh_due(now + REFRESH_RETRY_INTERVAL) && progress.is_refresh_due(now + INTERVAL));
     }

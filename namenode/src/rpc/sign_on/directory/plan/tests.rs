@@ -96,7 +96,7 @@ fn only_the_admin_group_grants_the_supergroup() {
 fn ineffective_admin_group_is_reported() {
     let report = |groups: &[(&str, u32)]| {
         let plan = plan_round(&KnownAccounts::default(), &listing(&[], groups), &rules(Some("admins")));
-        conflicts(&plan.expect("no user vanishes")).concat()
+        conflicts(&plan).concat()
     };
     assert!(report(&[]).contains("does not list it"));
     assert!(report(&[("admins", 4000)]).contains("ashlar admin supergroup"));
@@ -144,7 +144,7 @@ fn user_departs_once_and_returns() {
 
 /// Checks invariant 1.
 #[test]
-fn round_in_which_many_users_vanish_is_discarded() {
+fn many_departures_are_held_back() {
     let departures = |total: u32, missing: u32, disabled: u32| {
         let mut known = KnownAccounts::default();
         let mut listing = Listing::default();
@@ -154,7 +154,8 @@ fn round_in_which_many_users_vanish_is_discarded() {
             known.users.insert(name.clone(), UserRow { disabled: number < disabled, ..row(user.clone()) });
             listing.users.extend((number >= missing).then(|| (name, entry(user))));
         }
-        plan_round(&known, &listing, &rules(None)).map(|plan| plan.changes.departed_users.len())
+        let plan = plan_round(&known, &listing, &rules(None));
+        plan.vanished.map_or(Ok(plan.changes.departed_users.len()), Err)
     };
     for (total, tolerated) in [(1, 0), (2, 1), (5, 2), (50, 10), (1000, 100)] {
         assert_eq!(departures(total, tolerated, 0), Ok(tolerated as usize), "{total}");
@@ -163,4 +164,21 @@ fn round_in_which_many_users_vanish_is_discarded() {
     assert_eq!(departures(50, 40, 40), Ok(40), "an operator confirms departures by disabling the users");
     let report = departures(50, 40, 0).expect_err("too many vanish").to_string();
     assert!(report.starts_with("40 of 50 users are missing from the directory (user0, "), "{report}");
+}
+
+/// Checks invariant 1.
+#[test]
+fn returned_entries_apply_while_departures_are_held_back() {
+    let users =
+        [("ann", 2001), ("bob", 2002), ("eve", 2003)].map(|(name, uid)| (name, row(principal(uid, 3000, &[3001]))));
+    let known = known(&users, &[("staff", 3000), ("payroll", 3001)]);
+    let partial = listing(&[("ann", principal(2001, 3000, &[]))], &[("employees", 3000)]);
+    let plan = plan_round(&known, &partial, &rules(None));
+    let expected = SyncDirectory {
+        users: vec![("ann".to_owned(), principal(2001, 3000, &[]))],
+        groups: vec![("employees".to_owned(), 3000)],
+        departed_users: Vec::new(),
+        dropped_groups: vec!["staff".to_owned()],
+    };
+    assert_eq!((plan.changes, plan.vanished.expect("most users are missing").names.len()), (expected, 2));
 }
