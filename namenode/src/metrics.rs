@@ -295,7 +295,7 @@ mod tests {
         metrics.task_failed("copy");
         metrics.sign_on.count_sign_in("accepted");
         let providers = vec![v1::ProviderStatus::default()];
-        metrics.sign_on.observe(v1::SignOnStatusReply { providers, directory: None }, true);
+        metrics.sign_on.observe(v1::SignOnStatusReply { providers, ..Default::default() }, true);
         metrics.leader.add_round("bulk", Duration::ZERO);
         metrics.leader.add_step("repair", Duration::ZERO);
         metrics.leader.add_scanned("audit", 0);

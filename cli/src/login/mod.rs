@@ -50,7 +50,9 @@ pub(crate) async fn log_in(mut args: LoginArgs) -> Result<(), CliError> {
         to_stderr(&format!("Open {} in a browser, and confirm the code {}\n", login.url(), login.user_code()));
         login.finish().await.map_err(to_cli_error)
     });
-    let account = accepted.await?.account;
+    let accepted = accepted.await?;
+    accepted.warnings.iter().for_each(|warning| print_error(&format!("warning: {warning}")));
+    let account = accepted.account;
     new_config.map_or(Ok(()), NewConfig::write)?;
     let mut out = CommandOutput::stdout();
     out.line(format!("logged in as {} (uid {})", account.name, account.user.uid))?;

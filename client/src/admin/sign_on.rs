@@ -47,6 +47,8 @@ pub(crate) struct SignOnStatus {
     pub(crate) providers: Vec<ProviderStatus>,
     /// The directory, if one is configured.
     pub(crate) directory: Option<DirectoryStatus>,
+    /// The reasons why people have unexpected rights, each with its remedy.
+    pub(crate) problems: Vec<(String, String)>,
 }
 
 /// The state of an identity provider.
@@ -156,7 +158,8 @@ fn decode_status(reply: v1::SignOnStatusReply) -> SignOnStatus {
         conflicts: directory.conflicts,
         conflict_count: directory.conflict_count,
     });
-    SignOnStatus { providers: providers.collect(), directory }
+    let problems = reply.problems.into_iter().map(|problem| (problem.what, problem.remedy)).collect();
+    SignOnStatus { providers: providers.collect(), directory, problems }
 }
 
 fn non_empty(text: String) -> Option<String> {

@@ -44,6 +44,8 @@ pub struct Authentication {
     pub audience: String,
     /// The lifetime of the login, if one was requested.
     pub login_lifetime: Option<Duration>,
+    /// The reasons why the user may lack groups that it has at the provider.
+    pub warnings: Vec<String>,
 }
 
 /// The reason why a sign-in failed. No message contains a part of the token.
@@ -86,6 +88,7 @@ pub(crate) fn decode(reply: Result<v1::SignInReply, Fault>) -> Result<Authentica
             subject: Subject::from_wire(accepted.subject.ok_or_else(incomplete)?),
             audience: accepted.audience,
             login_lifetime: (accepted.login_ms != 0).then(|| Duration::from_millis(accepted.login_ms)),
+            warnings: accepted.warnings,
         }),
         v1::sign_in_reply::Result::Refused(refusal) => Err(match refusal.kind() {
             Kind::Denied => SignInError::Denied(refusal.message),

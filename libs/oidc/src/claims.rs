@@ -30,14 +30,30 @@ pub struct VerifiedToken {
     pub audience: String,
     /// The claim `auth_time`, else `iat`, else the start of 1970.
     pub authenticated_at: SystemTime,
+    /// The claim `iat`, else the start of 1970.
+    pub issued_at: SystemTime,
     /// Whether the provider may create users.
     pub create_users: bool,
     /// The `user_claim` after `user_pattern`, unless it is absent or does not match. It may not be a valid name.
     pub user_name: Option<String>,
-    /// The groups without a leading slash, or `None` if no `groups_claim` is configured.
-    pub groups: Option<Vec<String>>,
-    /// Whether the groups include `admin_group`.
-    pub is_admin: bool,
+    /// The content of the `groups_claim`.
+    pub groups: TokenGroups,
+}
+
+/// What a token states about the groups of its subject.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum TokenGroups {
+    /// The provider has no `groups_claim`.
+    NotConfigured,
+    /// The token refers to another source for them, as Entra ID does above 200 groups.
+    Elsewhere,
+    /// All groups. A token without the claim has none, because providers leave out an empty list.
+    Listed {
+        /// The names, without a leading slash.
+        names: Vec<String>,
+        /// Whether they include `admin_group`.
+        is_admin: bool,
+    },
 }
 
 /// The claims of a token.
@@ -63,19 +79,17 @@ impl Claims {
             return Err(VerifyError::invalid("the token is a logout token"));
         }
         let subject = self.subject()?;
-        self.check_required(settings)?;
-        let authenticated_at = self.time("auth_time")?.or(self.time("iat")?).unwrap_or(0);
-        let groups = settings.groups_claim.as_deref().map(|claim| self.groups(claim));
-        let admin_group = settings.admin_group.as_deref().map(without_slash);
+        let issued_at = self.past_time("iat")?.unwrap_or(UNIX_EPOCH);
+        self.check_required(settings, subject, issued_at)?;
         Ok(VerifiedToken {
             provider: settings.name.clone(),
             subject: subject.to_owned(),
             audience: audience.clone(),
-            authenticated_at: UNIX_EPOCH + Duration::from_secs(authenticated_at.unsigned_abs()),
+            authenticated_at: self.past_time("auth_time")?.unwrap_or(issued_at),
+            issued_at,
             create_users: settings.create_users,
             user_name: self.user_name(&settings.user_claim, user_pattern).map(str::to_owned),
-            is_admin: groups.iter().flatten().any(|group| Some(group.as_str()) == admin_group),
-            groups,
+            groups: self.groups(settings),
         })
     }
 
@@ -120,16 +134,33 @@ impl Claims {
         })
     }
 
-    fn check_required(&self, settings: &ProviderSettings) -> Result<(), VerifyError> {
+    fn check_required(
+        &self,
+        settings: &ProviderSettings,
+        subject: &str,
+        issued_at: SystemTime,
+    ) -> Result<(), VerifyError> {
+        let provider = &settings.name;
+        let mut unknown = None;
         for (name, required) in &settings.required_claims {
-            if !self.values(name).iter().any(|value| scalar_text(value).as_ref() == Some(required)) {
-                let provider = &settings.name;
-                return Err(VerifyError::Denied(format!(
-                    "the claim {name} of the token does not have the value that provider {provider} requires"
-                )));
+            if self.is_elsewhere(name) {
+                unknown = Some(name);
+            } else if !self.values(name).iter().any(|value| scalar_text(value).as_ref() == Some(required)) {
+                let reason =
+                    format!("the claim {name} of the token does not have the value that provider {provider} requires");
+                return Err(VerifyError::Denied {
+                    reason,
+                    provider: provider.clone(),
+                    subject: subject.to_owned(),
+                    issued_at,
+                });
             }
         }
-        Ok(())
+        unknown.map_or(Ok(()), |name| {
+            Err(VerifyError::Incomplete(format!(
+                "provider {provider} requires the claim {name}, but the token leaves it out, probably because it has too many values"
+            )))
+        })
     }
 
     fn user_name(&self, claim: &str, pattern: Option<&Regex>) -> Option<&str> {
@@ -141,14 +172,33 @@ impl Claims {
         Some(name).filter(|name| !name.is_empty())
     }
 
-    fn groups(&self, claim: &str) -> Vec<String> {
+    fn groups(&self, settings: &ProviderSettings) -> TokenGroups {
+        let Some(claim) = &settings.groups_claim else { return TokenGroups::NotConfigured };
+        if self.is_elsewhere(claim) {
+            return TokenGroups::Elsewhere;
+        }
         let names = self.values(claim).iter().filter_map(Value::as_str).map(without_slash);
-        names.filter(|name| !name.is_empty()).map(str::to_owned).collect()
+        let names: Vec<String> = names.filter(|name| !name.is_empty()).map(str::to_owned).collect();
+        let admin_group = settings.admin_group.as_deref().map(without_slash);
+        TokenGroups::Listed { is_admin: names.iter().any(|name| Some(name.as_str()) == admin_group), names }
+    }
+
+    /// Returns whether a claim is replaced by a reference (OpenID Connect Core, 5.6.2), or by the `hasgroups` of Entra ID.
+    fn is_elsewhere(&self, name: &str) -> bool {
+        let is_referenced = self.0.get("_claim_names").is_some_and(|names| names.get(name).is_some());
+        let is_flagged = name == "groups" && self.0.get("hasgroups").and_then(scalar_text).as_deref() == Some("true");
+        (is_referenced || is_flagged) && self.values(name).iter().all(Value::is_null)
+    }
+
+    /// Returns the time of an event. Some providers send 0 for one that they do not know.
+    fn past_time(&self, name: &str) -> Result<Option<SystemTime>, VerifyError> {
+        let seconds = self.time(name)?.filter(|seconds| *seconds != 0);
+        Ok(seconds.map(|seconds| UNIX_EPOCH + Duration::from_secs(seconds.unsigned_abs())))
     }
 
     /// Returns a claim in whole seconds since 1970.
     fn time(&self, name: &str) -> Result<Option<i64>, VerifyError> {
-        let Some(value) = self.0.get(name) else { return Ok(None) };
+        let Some(value) = self.0.get(name).filter(|value| !value.is_null()) else { return Ok(None) };
         match value.as_f64().filter(|seconds| (0.0..=MAX_TIME).contains(seconds)) {
             Some(seconds) => Ok(Some(seconds as i64)),
             None => Err(VerifyError::Invalid(format!("the claim {name} of the token is not a time"))),

@@ -7,7 +7,7 @@ use jsonwebtoken::Algorithm;
 use regex_lite::Regex;
 use serde_json::json;
 
-use crate::claims::Claims;
+use crate::claims::{Claims, TokenGroups};
 use crate::discovery::Discovery;
 use crate::key_set::KeySet;
 use crate::settings::ProviderSettings;
@@ -58,7 +58,9 @@ pub fn claims(input: &[u8]) -> bool {
     assert!(!is_from_future && token.authenticated_at <= now + Duration::from_secs(60));
     assert!(!token.subject.is_empty() && !token.subject.contains(char::is_control));
     assert!(token.user_name.is_none_or(|name| !name.is_empty() && !name.contains('@')));
-    assert_eq!(token.is_admin, token.groups.is_some_and(|groups| groups.iter().any(|group| group == "admins")));
+    if let TokenGroups::Listed { names, is_admin } = token.groups {
+        assert_eq!(is_admin, names.iter().any(|name| name == "admins"));
+    }
     true
 }
 

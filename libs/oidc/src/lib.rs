@@ -21,7 +21,7 @@ mod tests;
 mod token;
 mod transport;
 
-pub use claims::VerifiedToken;
+pub use claims::{TokenGroups, VerifiedToken};
 pub use error::VerifyError;
 pub use flow::{CodeFlow, DeviceFlow, FlowError, OidcClient, ProviderEndpoint, RefreshedTokens, Tokens};
 pub use providers::{ProviderHealth, Providers};

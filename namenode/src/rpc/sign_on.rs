@@ -2,7 +2,11 @@
 
 mod accounts;
 mod directory;
+mod examples;
+mod rights_log;
 mod sign_in;
+mod token_groups;
+mod withdrawal;
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -11,6 +15,7 @@ use std::time::Duration;
 use namespace::command::SignOut;
 use namespace::query;
 use namespace::view::ViewError;
+use nonpoison::Mutex;
 use oidc::{ProviderEndpoint, ProviderHealth, Providers};
 use proto::v1;
 use rate_limit::{Rate, RateLimiter};
@@ -19,6 +24,7 @@ use tonic::{Request, Response, Status};
 use types::ClusterLevel;
 
 use self::directory::DirectorySync;
+use self::token_groups::GroupGaps;
 use super::ServiceContext;
 use super::access::Requester;
 use super::jobs::submit;
@@ -41,6 +47,9 @@ pub(crate) struct SignOnState {
     attempts: RateLimiter<IpAddr>,
     /// Notified when the status is queried, so that the next query sees a recent one.
     status_queried: Notify,
+    group_gaps: Mutex<GroupGaps>,
+    /// The superusers that no setting explained in the last round of module `withdrawal`.
+    unexplained_superusers: Mutex<Vec<String>>,
 }
 
 impl SignOnState {
@@ -50,6 +59,8 @@ impl SignOnState {
             directory: settings.directory.as_ref().map(DirectorySync::new).transpose()?,
             attempts: RateLimiter::new(Rate::SIGN_IN),
             status_queried: Notify::new(),
+            group_gaps: Mutex::default(),
+            unexplained_superusers: Mutex::default(),
         })
     }
 
@@ -63,7 +74,8 @@ impl SignOnState {
             lacks_supergroup: false,
         };
         let providers = self.providers.health().into_iter().map(provider).collect();
-        v1::SignOnStatusReply { providers, directory: self.directory.as_ref().map(DirectorySync::status) }
+        let directory = self.directory.as_ref().map(DirectorySync::status);
+        v1::SignOnStatusReply { providers, directory, problems: Vec::new() }
     }
 
     /// Keeps the keys current on followers too, so that a new leader can verify tokens during an outage of a provider.
@@ -92,7 +104,7 @@ pub(super) async fn run(service: Arc<ServiceContext>) {
             directory.run(&service).await;
         }
     };
-    service.lifetime.stop.run_until_cancelled(futures::future::join(keys, accounts)).await;
+    service.lifetime.stop.run_until_cancelled(futures::future::join3(keys, accounts, withdrawal::run(&service))).await;
 }
 
 pub(super) struct SignOnService(pub(super) Arc<ServiceContext>);
@@ -212,8 +224,19 @@ impl v1::sign_on_server::SignOn for SignOnService {
                 provider.lacks_supergroup = settings.admin_group.is_some();
             }
         }
+        status.problems = rights_problems(&self.0).map_err(internal)?;
         Ok(Response::new(status))
     }
+}
+
+fn rights_problems(service: &ServiceContext) -> Result<Vec<v1::RightsProblem>, ViewError> {
+    let mut problems = {
+        let mut gaps = service.sign_on.group_gaps.lock();
+        gaps.retain(|name| query::user_with_name(&*service.state.store, name).is_ok_and(|row| row.is_some_and(|row| !row.is_disabled())));
+        gaps.problems()
+    };
+    problems.extend(withdrawal::unexplained_superusers(service)?);
+    Ok(problems)
 }
 
 fn internal(error: ViewError) -> Status {

@@ -43,7 +43,7 @@ fn add_user(txn: &mut Transaction<'_>, name: &str, row: &UserRow) -> Outcome<()>
     if users::find_with_uid(&txn.rows, name, row.principal.uid)?.is_none() {
         // Times of another cluster mean nothing here.
         let departed = row.departed.map(|_| txn.now);
-        users::store(txn, name, &UserRow { created: txn.now, not_before: None, departed, ..row.clone() })?;
+        users::store(txn, name, &UserRow { created: txn.now, not_before: None, departed, statement: None, ..row.clone() })?;
         account_ids::reserve(txn, row.source.as_ref(), row.principal.uid)?;
     }
     Ok(())

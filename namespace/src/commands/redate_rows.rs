@@ -114,6 +114,7 @@ impl RedateRows {
                 user.created = user.created.min(now);
                 user.not_before = user.not_before.min(Some(now));
                 user.departed = user.departed.min(Some(now));
+                user.statement.iter_mut().for_each(|statement| statement.issued = statement.issued.min(now));
             }),
             RowKind::Delegation => edit(txn, row, |row: &mut DelegationRow| row.granted = row.granted.min(now)),
             RowKind::Subscription => edit(txn, row, |row: &mut SubscriptionRow| {

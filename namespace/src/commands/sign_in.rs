@@ -1,11 +1,11 @@
 use minicbor::{Decode, Encode};
-use types::Timestamp;
+use types::{ClusterLevel, Timestamp};
 
 use crate::commands::operation::Operation;
-use crate::model::sign_on::{AccountSource, ClaimedGroups, Enrollment, LoginTerms, Subject};
+use crate::model::sign_on::{AccountSource, ClaimedGroups, Enrollment, GroupStatement, LIFECYCLE_SINCE, LoginTerms, Subject};
 use crate::model::{AuditedOperation, Error, Outcome, Principal, Reply, Rows, UserRow, key};
 use crate::rules::transaction::Transaction;
-use crate::rules::{account_ids, groups, logins, users};
+use crate::rules::{account_ids, group_statements, groups, logins, users};
 
 /// Signs in the subject of a token that the leader has verified. Issued by the leader.
 ///
@@ -29,9 +29,17 @@ pub struct SignIn {
     pub first_id: u32,
     #[n(5)]
     pub login: Option<LoginTerms>,
+    /// The time of the token, and the settings of its provider. With settings and without `groups`, the token is incomplete. From
+    /// level 5 on.
+    #[n(6)]
+    pub statement: Option<GroupStatement>,
 }
 
 impl Operation for SignIn {
+    fn since_fields(&self) -> ClusterLevel {
+        if self.statement.is_some() { LIFECYCLE_SINCE } else { ClusterLevel::FIRST }
+    }
+
     fn audit(&self) -> AuditedOperation {
         // The client's request is audited separately.
         AuditedOperation::internal("SignIn")
@@ -46,8 +54,8 @@ impl Operation for SignIn {
             None => self.enroll(txn, &source)?,
         };
         row.check_sign_in(&name, self.authenticated)?;
-        if let Some(claim) = self.groups.as_ref().filter(|_| row.source.as_ref() == Some(&source)) {
-            row.principal.groups = groups::resolve_claim(txn, claim, &source, self.first_id)?;
+        if row.source.as_ref() == Some(&source) {
+            self.update_groups(txn, &mut row, &source)?;
         }
         users::store(txn, &name, &row)?;
         if let Some(terms) = &self.login {
@@ -58,6 +66,19 @@ impl Operation for SignIn {
 }
 
 impl SignIn {
+    fn update_groups(&self, txn: &mut Transaction<'_>, row: &mut UserRow, source: &AccountSource) -> Outcome<()> {
+        if self.statement.as_ref().is_some_and(|statement| !group_statements::is_current(row, statement.issued)) {
+            return Ok(());
+        }
+        let resolve = |claim| groups::resolve_claim(txn, claim, source, self.first_id);
+        match (self.groups.as_ref().map(resolve).transpose()?, &self.statement) {
+            (listed, Some(statement)) => group_statements::apply(row, statement, listed, txn.system.supergroup),
+            (Some(gids), None) => row.principal.groups = gids,
+            (None, None) => {}
+        }
+        Ok(())
+    }
+
     /// Returns the user of a first sign-in, which is not stored yet.
     fn enroll(&self, txn: &mut Transaction<'_>, source: &AccountSource) -> Outcome<(String, UserRow)> {
         let Subject { provider, id } = self.subject.clone();

@@ -70,7 +70,7 @@ fn update_user(txn: &mut Transaction<'_>, name: &str, principal: &Principal) -> 
     let principal = principal.clone();
     let row = match users::find_with_uid(&txn.rows, name, principal.uid)? {
         None => UserRow { source: Some(AccountSource::Directory), ..UserRow::new(principal, txn.now) },
-        Some(row) if follows_directory(&row) => UserRow { principal, departed: None, ..row },
+        Some(row) if follows_directory(&row) => UserRow { principal, departed: None, statement: None, ..row },
         Some(_) => return Ok(()),
     };
     users::store(txn, name, &row)

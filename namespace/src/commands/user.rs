@@ -4,9 +4,10 @@ use types::ClusterLevel;
 use crate::commands::operation::{Operation, level_4_if};
 use crate::commands::remove_access_key::RemoveAccessKey;
 use crate::model::limits::MAX_USER_KEYS;
+use crate::model::sign_on::LIFECYCLE_SINCE;
 use crate::model::{AuditedOperation, Error, Outcome, Reply, Rows, UserEdit, UserRow, key};
 use crate::rules::transaction::Transaction;
-use crate::rules::users;
+use crate::rules::{group_statements, users};
 
 /// Adds, changes, signs out or removes a user. Requires the superuser.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -52,6 +53,9 @@ impl Operation for User {
                 principal.gid = gid.unwrap_or(principal.gid);
                 if let Some(groups) = groups {
                     principal.groups.clone_from(groups);
+                    if txn.level() >= LIFECYCLE_SINCE {
+                        group_statements::record_operator(&mut row);
+                    }
                 }
                 row.disabled = disabled.unwrap_or(row.disabled);
                 if *disabled == Some(false) && row.departed.is_some() {

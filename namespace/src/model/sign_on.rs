@@ -3,9 +3,12 @@
 use std::fmt;
 
 use minicbor::{Decode, Encode};
-use types::Timestamp;
+use types::{ClusterLevel, Timestamp};
 
 use crate::model::identity::PublicKey;
+
+/// The first cluster level at which groups have a statement, revocations outlive their user, and imports merge.
+pub const LIFECYCLE_SINCE: ClusterLevel = ClusterLevel::new(5);
 
 /// The external system that defines a user or a group.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -117,6 +120,27 @@ pub struct ClaimedGroups {
     /// Whether the user belongs to the supergroup.
     #[n(1)]
     pub is_admin: bool,
+}
+
+/// The origin of a user's groups. From level 5 on.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct GroupStatement {
+    /// The time at which the provider has issued its newest token for the user. An older token changes no group.
+    #[n(0)]
+    pub issued: Timestamp,
+    /// The settings under which the groups were granted. `None` if they depend on none, as when an operator has set them.
+    #[n(1)]
+    pub settings: Option<GroupSettings>,
+}
+
+/// The settings of a provider that grant groups.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct GroupSettings {
+    /// The setting `groups_claim`.
+    #[n(0)]
+    pub claim: String,
+    #[n(1)]
+    pub admin_group: Option<String>,
 }
 
 /// A user or a group that an import has skipped.

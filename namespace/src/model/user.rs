@@ -5,7 +5,7 @@ use types::Timestamp;
 
 use crate::model::error::Error;
 use crate::model::principal::Principal;
-use crate::model::sign_on::{AccountSource, Subject};
+use crate::model::sign_on::{AccountSource, GroupStatement, Subject};
 
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct UserRow {
@@ -29,12 +29,24 @@ pub struct UserRow {
     /// The time since which the directory does not list the user.
     #[n(6)]
     pub departed: Option<Timestamp>,
+    /// The origin of the groups of a user with a `source`. It needs level 5, and is unknown until they are next set.
+    #[n(7)]
+    pub statement: Option<GroupStatement>,
 }
 
 impl UserRow {
     /// Creates the row of an enabled user that an operator defines.
     pub const fn new(principal: Principal, created: Timestamp) -> Self {
-        Self { principal, disabled: false, created, source: None, not_before: None, subjects: None, departed: None }
+        Self {
+            principal,
+            disabled: false,
+            created,
+            source: None,
+            not_before: None,
+            subjects: None,
+            departed: None,
+            statement: None,
+        }
     }
 
     /// Returns whether all credentials of the user are rejected.

@@ -42,6 +42,17 @@ pub fn login(view: &dyn View, public_key: &PublicKey) -> Result<Option<LoginRow>
     view.row(&key::login(public_key))
 }
 
+/// Returns at most `limit` logins whose keys follow `after`, whether or not they are valid.
+pub fn logins(
+    view: &dyn View,
+    after: Option<&PublicKey>,
+    limit: usize,
+) -> Result<Vec<(PublicKey, LoginRow)>, ViewError> {
+    let range = after.map_or_else(key::logins, |after| key::logins().after(key::login(after)));
+    let rows = view.page(&range, limit.min(MAX_PAGE))?;
+    rows.into_iter().map(|(key, value)| Ok((key::login_of(&key)?, codec::decode(&key, &value)?))).collect()
+}
+
 /// Returns whether two keys have logins of the same user. They need not be valid.
 pub fn are_logins_of_one_user(view: &dyn View, one: &PublicKey, other: &PublicKey) -> Result<bool, ViewError> {
     let Some((one, other)) = login(view, one)?.zip(login(view, other)?) else { return Ok(false) };

@@ -14,8 +14,33 @@ pub(crate) const MAX_NAME: usize = 128;
 
 /// Returns whether a name is not a number, and is unambiguous in `USER:GROUP` and in lists.
 fn is_valid_name(name: &str) -> bool {
-    let has_valid_characters = !name.contains(|character: char| character.is_control() || ":,".contains(character));
-    has_valid_characters && name.len() <= MAX_NAME && !name.bytes().all(|byte| byte.is_ascii_digit())
+    !name.contains(is_reserved) && name.len() <= MAX_NAME && !is_number(name)
+}
+
+fn is_reserved(character: char) -> bool {
+    character.is_control() || ":,".contains(character)
+}
+
+fn is_number(name: &str) -> bool {
+    name.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// Returns the name of the group that a value in a token selects, or `None` if that is empty or too long.
+///
+/// A valid name stays as it is. In any other, the reserved characters, `%`, and the first digit of a number are percent-encoded.
+pub fn name_for_claim(value: &str) -> Option<String> {
+    if is_valid_name(value) {
+        return Some(value.to_owned());
+    }
+    let mut name = String::new();
+    for character in value.chars() {
+        if is_reserved(character) || character == '%' || (name.is_empty() && is_number(value)) {
+            name.extend(character.to_string().bytes().map(|byte| format!("%{byte:02X}")));
+        } else {
+            name.push(character);
+        }
+    }
+    is_valid_name(&name).then_some(name)
 }
 
 /// Returns the group with a name, which may be a private one.

@@ -21,6 +21,7 @@ pub(crate) mod extents;
 pub(crate) mod feeds;
 pub(crate) mod file_keys;
 pub(crate) mod garbage;
+pub(crate) mod group_statements;
 pub(crate) mod groups;
 pub(crate) mod handles;
 pub(crate) mod home;

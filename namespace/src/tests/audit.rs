@@ -386,6 +386,8 @@ fn internal_commands() -> Vec<(Command, &'static str)> {
         (SealObjects { bucket: text("b") }.into(), "SealObjects b:"),
         (sign_in().into(), "SignIn"),
         (SignOut { key: PUBLIC_KEY }.into(), "SignOut"),
+        (RefuseSubject { subject: sign_in().subject, issued: Timestamp::EPOCH }.into(), "RefuseSubject"),
+        (WithdrawGroups { users: Vec::new(), providers: Vec::new() }.into(), "WithdrawGroups"),
         (TrimFeeds { limit: 1, space: ByteSize::ZERO }.into(), "TrimFeeds"),
         (ClaimSubscription { id: SubscriptionId::new(1) }.into(), "ClaimSubscription"),
         (RecordDelivery { id: SubscriptionId::new(1), next: 2, error: None, release: true }.into(), "RecordDelivery"),

@@ -15,6 +15,9 @@ impl Assessment {
             findings.extend(wrong_clock(provider));
             findings.extend(provider.lacks_supergroup.then(|| missing_supergroup(provider)));
         }
+        for (what, remedy) in &self.sign_on.problems {
+            findings.push(HealthFinding::notice(Cause::IdentityProvider, what.clone(), remedy.clone()));
+        }
         if let Some(directory) = &self.sign_on.directory {
             check_directory(directory, findings);
         }
@@ -81,7 +84,8 @@ mod tests {
     use crate::health::sample::healthy;
 
     fn causes(providers: Vec<ProviderStatus>, directory: Option<DirectoryStatus>) -> Vec<(Cause, Severity)> {
-        let assessment = Assessment { sign_on: SignOnStatus { providers, directory }, ..healthy().into() };
+        let assessment =
+            Assessment { sign_on: SignOnStatus { providers, directory, problems: Vec::new() }, ..healthy().into() };
         assessment.findings().iter().map(|finding| (finding.cause, finding.severity)).collect()
     }
 

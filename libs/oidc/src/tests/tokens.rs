@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::issuer::Issuer;
 use super::signer::{Signer, encode};
 use super::{assert_contains, merged, provider_settings};
-use crate::{MAX_TOKEN, Providers, VerifiedToken, VerifyError};
+use crate::{MAX_TOKEN, Providers, TokenGroups, VerifiedToken, VerifyError};
 
 const NOW: u64 = 1_800_000_000;
 
@@ -66,8 +66,8 @@ async fn each_algorithm_is_accepted_and_protects_the_claims() {
             authenticated_at: at(NOW),
             create_users: true,
             user_name: Some("alice".to_owned()),
-            groups: None,
-            is_admin: false,
+            issued_at: at(NOW),
+            groups: TokenGroups::NotConfigured,
         };
         assert_eq!(fixture.verify(&token).await.as_ref(), Ok(&expected));
         assert_eq!(fixture.verify(&format!("\u{feff}{token}\r\n")).await, Ok(expected));
@@ -213,7 +213,7 @@ async fn required_claims_are_enforced() {
         json!({ "kubernetes.io.namespace": "web" }),
     ] {
         let result = fixture.verify_claims(merged(valid.clone(), &changes)).await;
-        assert!(matches!(result, Err(VerifyError::Denied(_))), "{changes}: {result:?}");
+        assert!(matches!(result, Err(VerifyError::Denied { .. })), "{changes}: {result:?}");
     }
 }
 
@@ -240,9 +240,27 @@ async fn groups_come_from_the_configured_claim() {
         (Value::Null, vec![], false),
     ] {
         let token = fixture.accept(json!({ "realm": { "roles": roles }, "groups": ["admins"] })).await;
-        assert_eq!(token.groups.expect("a claim is configured"), groups);
-        assert_eq!(token.is_admin, is_admin);
+        let names = groups.into_iter().map(str::to_owned).collect();
+        assert_eq!(token.groups, TokenGroups::Listed { names, is_admin });
     }
+}
+
+#[tokio::test]
+async fn groups_that_are_elsewhere_are_unknown() {
+    let fixture = Fixture::new("ES256", json!({ "groups_claim": "groups" })).await;
+    let strict = Fixture::new("ES256", json!({ "required_claims": { "groups": "staff" } })).await;
+    for overage in [json!({ "_claim_names": { "groups": "src1" } }), json!({ "hasgroups": true })] {
+        assert_eq!(fixture.accept(overage.clone()).await.groups, TokenGroups::Elsewhere);
+        assert!(matches!(strict.verify_claims(overage).await, Err(VerifyError::Incomplete(_))));
+    }
+    let none = TokenGroups::Listed { names: Vec::new(), is_admin: false };
+    assert_eq!(fixture.accept(json!({ "_claim_names": { "address": "src1" } })).await.groups, none);
+}
+
+#[tokio::test]
+async fn time_of_zero_is_unknown() {
+    let fixture = Fixture::new("ES256", json!({})).await;
+    assert_eq!(fixture.accept(json!({ "auth_time": 0 })).await.authenticated_at, at(NOW));
 }
 
 #[tokio::test]

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use namespace::audit::AuditedOperation;
-use namespace::command::SignIn;
-use namespace::sign_on::{ClaimedGroups, Enrollment, LoginTerms, Subject};
+use namespace::command::{RefuseSubject, SignIn};
+use namespace::sign_on::{AccountSource, Enrollment, GroupStatement, LIFECYCLE_SINCE, LoginTerms, Subject};
 use namespace::user::UserRow;
 use namespace::view::ViewError;
 use namespace::{Error, query};
@@ -16,10 +16,12 @@ use tonic::{Request, Status};
 use types::{Code, Timestamp};
 
 use super::directory::LookupPurpose;
+use super::rights_log;
+use super::token_groups::{self, GroupGap};
 use crate::audit::{AuditRecord, AuditSource};
 use crate::rpc::ServiceContext;
 use crate::rpc::access::Requester;
-use crate::rpc::jobs::propose_one;
+use crate::rpc::jobs::{propose_one, submit};
 use crate::rpc::peer::RpcPeer;
 use crate::wire::users::{wire_subject, wire_user};
 
@@ -39,6 +41,7 @@ struct AcceptedSignIn {
     name: String,
     row: UserRow,
     login_lifetime: Duration,
+    gap: Option<GroupGap>,
 }
 
 pub(super) async fn handle(
@@ -66,13 +69,19 @@ pub(super) async fn handle(
     let token = match service.sign_on.providers.verify(&token, nonce.as_deref(), now).await {
         Ok(token) => token,
         Err(error) => {
-            audit(service, from, error.to_string(), None).await;
+            let mut description = error.to_string();
+            if let VerifyError::Denied { provider, subject, issued_at, .. } = &error {
+                let subject = Subject { provider: provider.clone(), id: subject.clone() };
+                description = format!("{subject}: {error}");
+                refuse_subject(service, subject, timestamp(*issued_at)).await?;
+            }
+            audit(service, from, description, None).await;
             return Ok(refusal(service, kind_of(&error), error.to_string()));
         }
     };
     let subject = Subject { provider: token.provider.clone(), id: token.subject.clone() };
     match commit(service, &token, subject.clone(), login).await {
-        Ok(AcceptedSignIn { name, row, login_lifetime }) => {
+        Ok(AcceptedSignIn { name, row, login_lifetime, gap }) => {
             audit(service, from, subject.to_string(), Some(&row)).await;
             service.metrics.sign_on.count_sign_in("accepted");
             let accepted = v1::SignedInUser {
@@ -80,6 +89,7 @@ pub(super) async fn handle(
                 subject: Some(wire_subject(subject)),
                 audience: token.audience,
                 login_ms: u64::try_from(login_lifetime.as_millis()).unwrap_or(u64::MAX),
+                warnings: Vec::from_iter(gap.map(|gap| gap.warning())),
             };
             Ok(v1::SignInReply { result: Some(v1::sign_in_reply::Result::Accepted(accepted)) })
         }
@@ -89,6 +99,19 @@ pub(super) async fn handle(
         }
         Err(SignInFailure::Status(status)) => Err(status),
     }
+}
+
+/// Withdraws the rights of a known subject that its provider does not admit any more.
+async fn refuse_subject(service: &ServiceContext, subject: Subject, issued: Timestamp) -> Result<(), Status> {
+    let user = query::user_of_subject(&*service.state.store, &subject).map_err(|error| Status::internal(error.to_string()))?;
+    if user.is_some() && service.state.progress.level.get() >= LIFECYCLE_SINCE {
+        submit(service, RefuseSubject { subject, issued }.into()).await?;
+    }
+    Ok(())
+}
+
+fn timestamp(time: SystemTime) -> Timestamp {
+    Timestamp::EPOCH.saturating_add(time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default())
 }
 
 fn login_terms(service: &ServiceContext, requester: &Requester, terms: v1::LoginTerms) -> Result<LoginTerms, Status> {
@@ -111,19 +134,32 @@ async fn commit(
         None if token.create_users => Some(enrollment(service, token).await?),
         Some(_) | None => None,
     };
-    let since_epoch = token.authenticated_at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    let authenticated = Timestamp::EPOCH.saturating_add(since_epoch);
-    let claim = |names| ClaimedGroups { names, is_admin: token.is_admin };
-    let groups = token.groups.clone().filter(|_| service.sign_on.directory.is_none()).map(claim);
-    let first_id = service.member.config.settings.sign_on.first_id;
+    let settings = &service.member.config.settings.sign_on;
+    let authenticated = timestamp(token.authenticated_at);
+    let issued = timestamp(token.issued_at);
+    let statement = (service.state.progress.level.get() >= LIFECYCLE_SINCE).then(|| {
+        let provider = settings.providers().iter().find(|provider| provider.name == token.provider);
+        GroupStatement { issued, settings: provider.and_then(token_groups::settings_of) }
+    });
+    let (groups, gap) = token_groups::convert(&token.groups, statement.is_some());
+    // Below level 5, older leaders ignore the groups of all tokens if there is a directory.
+    let uses_groups = statement.is_some() || settings.directory.is_none();
+    let groups = groups.filter(|_| uses_groups);
+    let first_id = settings.first_id;
     let login_lifetime = Duration::from_nanos(login.as_ref().map_or(0, |terms| terms.lifetime_nanos));
-    let command = SignIn { subject: subject.clone(), authenticated, enrollment, groups, first_id, login };
+    let command = SignIn { subject: subject.clone(), authenticated, enrollment, groups, first_id, login, statement };
     propose_one(service, command.into()).await??;
     // The user may have changed since. Checking this row again keeps the token from getting a later epoch.
     let user = query::user_of_subject(state, &subject)?;
     let (name, row) = user.ok_or(Error::UnknownSubject { provider: subject.provider, id: subject.id })?;
     row.check_sign_in(&name, authenticated)?;
-    Ok(AcceptedSignIn { name, row, login_lifetime })
+    let follows_token = uses_groups && row.source == Some(AccountSource::Provider { name: token.provider.clone() });
+    let is_outdated = row.statement.as_ref().is_some_and(|statement| issued < statement.issued);
+    let gap = gap.filter(|_| follows_token);
+    if !is_outdated {
+        service.sign_on.group_gaps.lock().record(&name, gap.clone());
+    }
+    Ok(AcceptedSignIn { name, row, login_lifetime, gap })
 }
 
 /// Decides how a new subject gets its user, and imports that user if there is a directory.
@@ -163,7 +199,7 @@ const fn kind_of(error: &VerifyError) -> Kind {
     match error {
         VerifyError::Invalid(_) => Kind::InvalidToken,
         VerifyError::Expired(_) => Kind::ExpiredToken,
-        VerifyError::Denied(_) => Kind::Denied,
+        VerifyError::Denied { .. } | VerifyError::Incomplete(_) => Kind::Denied,
         VerifyError::Unavailable(_) => Kind::Unavailable,
     }
 }
@@ -184,6 +220,7 @@ fn refusal(service: &ServiceContext, kind: Kind, message: String) -> v1::SignInR
 /// Logs an attempt. It has a user exactly if it was accepted.
 async fn audit(service: &ServiceContext, from: AuditSource, subject: String, user: Option<&UserRow>) {
     let operation = AuditedOperation::change("SignIn").on(subject);
+    let operation = rights_log::with_groups(operation, user.map(|row| &row.principal));
     let error_code = user.is_none().then_some(Code::Denied);
     if service.clients.audit.should_log(operation.class, error_code) {
         let principal = user.map(|row| Arc::new(row.principal.clone()));

@@ -53,6 +53,7 @@ impl TestNamespace {
             groups: None,
             first_id: 5000,
             login: Some(LoginTerms { key: PublicKey::from_bytes([key; 32]), lifetime_nanos: HOUR, is_renewal: false }),
+            statement: None,
         })
     }
 

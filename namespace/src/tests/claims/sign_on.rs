@@ -1,5 +1,7 @@
 //! Tests of sign-ins, logins, groups and imports of accounts.
 
+mod statements;
+
 use types::{ClusterLevel, Timestamp};
 
 use super::*;
@@ -46,8 +48,12 @@ struct SignOnCluster(TestNamespace);
 
 impl SignOnCluster {
     fn new() -> Self {
+        Self::at(ClusterLevel::SIGN_ON)
+    }
+
+    fn at(level: ClusterLevel) -> Self {
         let mut cluster = Self(TestNamespace::formatted());
-        cluster.run(SetLevel { level: ClusterLevel::SIGN_ON }).expect("the level is raised");
+        cluster.run(SetLevel { level }).expect("the level is raised");
         cluster
     }
 
@@ -67,6 +73,7 @@ impl SignOnCluster {
             groups: None,
             first_id: FIRST_ID,
             login: None,
+            statement: None,
         }
     }
 

@@ -3,10 +3,10 @@
 use types::{ClusterLevel, Timestamp};
 
 use super::hex;
-use crate::command::{Command, ExpireLogins, ImportAccounts, SignIn, SignOut, SyncDirectory, User};
+use crate::command::{Command, ExpireLogins, ImportAccounts, RefuseSubject, SignIn, SignOut, SyncDirectory, User, WithdrawGroups};
 use crate::model::identity::PublicKey;
 use crate::model::sign_on::{
-    AccountConflict, AccountCounters, AccountSource, ClaimedGroups, Enrollment, GroupRow, LoginRow, LoginTerms, Subject,
+    AccountConflict, AccountCounters, AccountSource, ClaimedGroups, Enrollment, GroupRow, GroupSettings, GroupStatement, LIFECYCLE_SINCE, LoginRow, LoginTerms, Subject,
 };
 use crate::model::{Principal, Reply, UserEdit, UserRow, codec, key};
 
@@ -37,6 +37,7 @@ pub(in crate::tests) fn sign_in() -> SignIn {
         groups: Some(ClaimedGroups { names: vec!["g".to_owned()], is_admin: true }),
         first_id: 3,
         login: Some(LoginTerms { key: KEY, lifetime_nanos: 4, is_renewal: false }),
+        statement: None,
     }
 }
 
@@ -105,4 +106,22 @@ fn rows_keep_their_bytes() {
     ] {
         assert_eq!(hex(&bytes), expected);
     }
+}
+
+#[test]
+fn statements_keep_their_bytes() {
+    let settings = GroupSettings { claim: "c".to_owned(), admin_group: Some("g".to_owned()) };
+    let statement = Some(GroupStatement { issued: time(5), settings: Some(settings.clone()) });
+    let incomplete = SignIn { enrollment: None, groups: None, login: None, statement: statement.clone(), ..sign_in() };
+    let withdrawal = WithdrawGroups { users: vec!["a".to_owned()], providers: vec![("p".to_owned(), settings)] };
+    for (command, expected) in [
+        (Command::from(incomplete), "018219019a87826170617302f6f603f682058261636167"),
+        (RefuseSubject { subject: subject(), issued: time(5) }.into(), "018219020882826170617305"),
+        (withdrawal.into(), "018219020982816161818261708261636167"),
+    ] {
+        assert_eq!(hex(&codec::encode(&command)), expected);
+        assert_eq!(command.since(), LIFECYCLE_SINCE);
+    }
+    let user = UserRow { statement, ..UserRow::new(principal(), time(1)) };
+    assert_eq!(hex(&codec::encode(&user)), "018883070880f401f6f6f6f682058261636167");
 }

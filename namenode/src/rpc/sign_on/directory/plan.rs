@@ -9,14 +9,14 @@ use namespace::user::UserRow;
 use types::Printable;
 use user_directory::{DirectoryUser, ListedEntry, Listing};
 
+use crate::rpc::sign_on::examples::examples;
+
 /// The id of `nobody` and `nogroup`. It replaces a primary group that a user may not have.
 const NOBODY: u32 = 65_534;
 /// The maximum length of a name that is looked up, in bytes.
 const MAX_NAME: usize = 128;
 /// The number of users that may vanish in one round, even if they are more than a tenth of all.
 const TOLERATED_DEPARTURES: usize = 10;
-/// The number of vanished users that a report names.
-const REPORTED_NAMES: usize = 5;
 
 /// The name of a user or of a group.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -124,11 +124,10 @@ pub(super) struct VanishedUsers {
 impl fmt::Display for VanishedUsers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let count = self.names.len();
-        let names = self.names[..count.min(REPORTED_NAMES)].join(", ");
-        let more = if count > REPORTED_NAMES { ", ..." } else { "" };
+        let names = examples(&self.names);
         write!(
             f,
-            "{count} of {} users are missing from the directory ({names}{more}); if they have left, run \
+            "{count} of {} users are missing from the directory ({names}); if they have left, run \
              ashlar admin user disable for each",
             self.total
         )

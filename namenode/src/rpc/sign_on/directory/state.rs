@@ -12,6 +12,7 @@ use user_directory::Listing;
 use super::plan::{AccountName, KnownAccounts, SkippedEntry};
 use crate::rpc::ServiceContext;
 use crate::rpc::jobs::submit;
+use crate::rpc::sign_on::rights_log::{self, RightsChange};
 
 /// The number of rows that are read at a time.
 const PAGE: usize = 1000;
@@ -76,10 +77,16 @@ pub(super) async fn apply(service: &ServiceContext, changes: SyncDirectory) -> R
     let mut refused = Vec::new();
     for command in split(&changes) {
         check_writable(service)?;
-        let conflicts = match submit(service, command.into()).await? {
+        let conflicts = match submit(service, command.clone().into()).await? {
             Reply::Conflicts { conflicts } => conflicts,
             other => return Err(Status::internal(format!("unexpected reply to changes of the directory: {other:?}"))),
         };
+        let is_applied = |name: &String| conflicts.iter().all(|conflict| conflict.is_group || conflict.name != *name);
+        let changed: Vec<_> =
+            command.users.iter().filter(|(name, _)| is_applied(name)).map(|(name, ids)| (name, Some(ids))).collect();
+        rights_log::record(service, RightsChange::SyncUser, changed).await;
+        let departed: Vec<_> = command.departed_users.iter().map(|name| (name, None)).collect();
+        rights_log::record(service, RightsChange::DepartUser, departed).await;
         refused.extend(conflicts.into_iter().map(|AccountConflict { name, is_group, reason }| {
             (if is_group { AccountName::Group(name) } else { AccountName::User(name) }, reason)
         }));
