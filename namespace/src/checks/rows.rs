@@ -14,7 +14,7 @@ use crate::model::key;
 use crate::model::named_key::{KeyVersionRow, NamedKeyRow};
 use crate::model::notification::{SelectionRow, SubscriptionRow, TargetRow};
 use crate::model::rewind::RedatingRow;
-use crate::model::sign_on::{AccountCounters, GroupRow, LoginRow};
+use crate::model::sign_on::{AccountCounters, GroupRow, LoginRow, RevocationRow};
 use crate::model::stripe::StripeRow;
 use crate::model::upload::AbortedUploadRow;
 use crate::model::{
@@ -139,6 +139,7 @@ pub fn rewrite_row(key: &[u8], value: &[u8]) -> Result<Vec<u8>, ViewError> {
             rewrite::<u64>
         }
         Some(b'5') if key == key::ACCOUNT_COUNTERS => rewrite::<AccountCounters>,
+        Some(b'5') if key.starts_with(b"5r") => rewrite::<RevocationRow>,
         Some(b'4' | b'5') => rewrite::<String>,
         Some(b'6') if key.starts_with(b"6k") => rewrite::<LoginRow>,
         Some(b'6') if key.starts_with(b"6n") => rewrite::<u32>,

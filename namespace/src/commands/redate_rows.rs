@@ -10,7 +10,7 @@ use crate::model::key::KeyRange;
 use crate::model::limits::{MAX_EXPIRED_LOGINS, MAX_LOGIN_LIFETIME};
 use crate::model::notification::SubscriptionRow;
 use crate::model::rewind::RedatingRow;
-use crate::model::sign_on::LoginRow;
+use crate::model::sign_on::{LoginRow, RevocationRow};
 use crate::model::{
     AuditedOperation, BlockRow, DelegationRow, DeletedReplica, Outcome, Reply, Rows, SnapshotSettings, TrashRow,
     UserRow, codec, key,
@@ -30,7 +30,7 @@ pub struct RedateRows {
 
 /// The kinds of rows, in the order of the sweep. [`RedatingRow::phase`] is an index into this list. Logins precede users, because
 /// a login with a future epoch would seem to belong to a redated namesake.
-const PHASES: [RowKind; 8] = [
+const PHASES: [RowKind; 9] = [
     RowKind::Login,
     RowKind::User,
     RowKind::Delegation,
@@ -39,6 +39,7 @@ const PHASES: [RowKind; 8] = [
     RowKind::Trash,
     RowKind::Block,
     RowKind::Removal,
+    RowKind::Revocation,
 ];
 
 #[derive(Debug, Clone, Copy)]
@@ -51,6 +52,7 @@ enum RowKind {
     Trash,
     Block,
     Removal,
+    Revocation,
 }
 
 impl RowKind {
@@ -64,6 +66,7 @@ impl RowKind {
             Self::Trash => key::all_trash(),
             Self::Block => key::blocks(),
             Self::Removal => key::all_removals(),
+            Self::Revocation => key::revocations(),
         }
     }
 }
@@ -116,6 +119,7 @@ impl RedateRows {
                 user.departed = user.departed.min(Some(now));
                 user.statement.iter_mut().for_each(|statement| statement.issued = statement.issued.min(now));
             }),
+            RowKind::Revocation => edit(txn, row, |row: &mut RevocationRow| row.not_before = row.not_before.min(now)),
             RowKind::Delegation => edit(txn, row, |row: &mut DelegationRow| row.granted = row.granted.min(now)),
             RowKind::Subscription => edit(txn, row, |row: &mut SubscriptionRow| {
                 row.claim = row.claim.map(|(session, renewed)| (session, renewed.min(now)));

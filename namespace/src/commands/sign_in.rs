@@ -2,10 +2,12 @@ use minicbor::{Decode, Encode};
 use types::{ClusterLevel, Timestamp};
 
 use crate::commands::operation::Operation;
-use crate::model::sign_on::{AccountSource, ClaimedGroups, Enrollment, GroupStatement, LIFECYCLE_SINCE, LoginTerms, Subject};
+use crate::model::sign_on::{
+    AccountSource, ClaimedGroups, Enrollment, GroupStatement, LIFECYCLE_SINCE, LoginTerms, Subject,
+};
 use crate::model::{AuditedOperation, Error, Outcome, Principal, Reply, Rows, UserRow, key};
 use crate::rules::transaction::Transaction;
-use crate::rules::{account_ids, group_statements, groups, logins, users};
+use crate::rules::{account_ids, group_statements, groups, logins, revocations, users};
 
 /// Signs in the subject of a token that the leader has verified. Issued by the leader.
 ///
@@ -48,6 +50,7 @@ impl Operation for SignIn {
     fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         txn.caller.check_superuser(|| "a sign-in".to_owned())?;
         users::check_subject(&self.subject)?;
+        revocations::check(&txn.rows, &self.subject, self.authenticated)?;
         let source = AccountSource::Provider { name: self.subject.provider.clone() };
         let (name, mut row) = match users::of_subject(&txn.rows, &self.subject)? {
             Some(user) => user,

@@ -7,7 +7,7 @@ use crate::model::limits::MAX_USER_KEYS;
 use crate::model::sign_on::LIFECYCLE_SINCE;
 use crate::model::{AuditedOperation, Error, Outcome, Reply, Rows, UserEdit, UserRow, key};
 use crate::rules::transaction::Transaction;
-use crate::rules::{group_statements, users};
+use crate::rules::{group_statements, revocations, users};
 
 /// Adds, changes, signs out or removes a user. Requires the superuser.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -79,6 +79,7 @@ impl Operation for User {
                     row.subjects.get_or_insert_default().push(subject.clone());
                 }
                 users::store(txn, name, &row)?;
+                revocations::lift(txn, subject)?;
             }
             UserEdit::Distrust { subject } => {
                 users::check_subject(subject)?;
@@ -88,6 +89,7 @@ impl Operation for User {
                 }
                 row.set_subjects(row.subjects().iter().filter(|other| *other != subject).cloned().collect());
                 row.sign_out(txn.now);
+                revocations::distrust(txn, subject);
                 users::store(txn, name, &row)?;
             }
             UserEdit::Remove { with_keys } => {
@@ -100,6 +102,7 @@ impl Operation for User {
                 for (index_key, _) in index_rows {
                     RemoveAccessKey { id: key::access_key_id_of(&index_key)? }.apply(txn)?;
                 }
+                revocations::inherit(txn, &row)?;
                 users::remove(txn, name, &row)?;
             }
         }

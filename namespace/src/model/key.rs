@@ -66,6 +66,7 @@
 //! | `4` provider 0 subject | the name of the user that the subject signs in as |
 //! | `5` `u` uid, `5` `g` gid | the name of the user or group |
 //! | `5` `n` | [`AccountCounters`](crate::model::sign_on::AccountCounters) |
+//! | `5` `r` provider 0 subject | [`RevocationRow`](crate::model::sign_on::RevocationRow) |
 //! | `6` `k` public key | [`LoginRow`](crate::model::sign_on::LoginRow) |
 //! | `6` `e` expiry public key | nothing: a login, indexed by expiry time |
 //! | `6` `n` user | the number of the user's logins; absent rather than zero |

@@ -60,6 +60,17 @@ pub(crate) struct AccountCounters {
     pub(crate) next_id: u32,
 }
 
+/// A revocation of a subject that has left its user. From level 5 on.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub(crate) struct RevocationRow {
+    /// The earliest authentication with which the subject may sign in.
+    #[n(0)]
+    pub(crate) not_before: Timestamp,
+    /// Whether it may not sign in at all.
+    #[n(1)]
+    pub(crate) is_distrusted: bool,
+}
+
 /// The right of a public key to act as a user for a limited time.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct LoginRow {

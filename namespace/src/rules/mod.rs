@@ -51,6 +51,7 @@ pub(crate) mod replicas;
 pub(crate) mod request_cipher;
 pub(crate) mod resolve;
 pub(crate) mod results;
+pub(crate) mod revocations;
 pub(crate) mod sessions;
 pub(crate) mod snapshots;
 pub(crate) mod source;

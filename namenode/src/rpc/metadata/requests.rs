@@ -582,7 +582,9 @@ const fn is_allowed_in_safe_mode(command: &Command) -> bool {
         // Safe mode protects data, and must not keep an operator from locking out a user.
         Command::User(user) => matches!(
             user.order,
-            UserEdit::SignOut | UserEdit::Change { uid: None, gid: None, groups: None, disabled: Some(true) }
+            UserEdit::SignOut
+                | UserEdit::Distrust { .. }
+                | UserEdit::Change { uid: None, gid: None, groups: None, disabled: Some(true) }
         ),
         _ => false,
     }

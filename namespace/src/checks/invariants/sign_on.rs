@@ -42,5 +42,6 @@ pub(super) fn check(state: &MemoryView, rows: &DecodedRows) {
     let counters = account_ids::counters(state).expect("in-memory reads cannot fail");
     assert_eq!((counters.users as usize, counters.groups), (rows.users.len(), group_count));
     stored.remove(key::ACCOUNT_COUNTERS);
+    stored.retain(|key, _| !key.starts_with(b"5r"));
     assert_eq!(stored, expected, "the indexes of sign-on differ");
 }

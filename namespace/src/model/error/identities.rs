@@ -52,4 +52,7 @@ subject! {
         ("the ids from {start} on are taken"), remedy ("raise first_id in [namenode] of every namenode");
     TooManyImported = 420 { 0 limit: u32 } => Code::InvalidArgument,
         ("one request can import at most {limit} users and groups"), remedy ("send several");
+    DistrustedSubject = 520 { 0 provider: String, 1 id: String } => Code::Denied,
+        ("the subject {id:?} of provider {provider} is distrusted"),
+        remedy ("an administrator can run {}", trust_command("NAME", provider, id));
 }

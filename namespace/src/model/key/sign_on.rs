@@ -16,6 +16,14 @@ pub(crate) fn subject(subject: &Subject) -> Vec<u8> {
     tagged(b'4', &[subject.provider.as_bytes(), &[0], subject.id.as_bytes()])
 }
 
+pub(crate) fn revocation(subject: &Subject) -> Vec<u8> {
+    tagged(b'5', &[b"r", subject.provider.as_bytes(), &[0], subject.id.as_bytes()])
+}
+
+pub(crate) fn revocations() -> KeyRange {
+    KeyRange::with_prefix(b"5r".to_vec())
+}
+
 pub(crate) fn uid(uid: u32) -> Vec<u8> {
     tagged(b'5', &[b"u", &uid.to_be_bytes()])
 }

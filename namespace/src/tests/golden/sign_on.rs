@@ -6,7 +6,7 @@ use super::hex;
 use crate::command::{Command, ExpireLogins, ImportAccounts, RefuseSubject, SignIn, SignOut, SyncDirectory, User, WithdrawGroups};
 use crate::model::identity::PublicKey;
 use crate::model::sign_on::{
-    AccountConflict, AccountCounters, AccountSource, ClaimedGroups, Enrollment, GroupRow, GroupSettings, GroupStatement, LIFECYCLE_SINCE, LoginRow, LoginTerms, Subject,
+    AccountConflict, AccountCounters, AccountSource, ClaimedGroups, Enrollment, GroupRow, GroupSettings, GroupStatement, LIFECYCLE_SINCE, LoginRow, LoginTerms, RevocationRow, Subject,
 };
 use crate::model::{Principal, Reply, UserEdit, UserRow, codec, key};
 
@@ -96,6 +96,8 @@ fn rows_keep_their_bytes() {
         (codec::encode(&AccountCounters { users: 1, groups: 2, next_id: 3 }), "0183010203"),
         (codec::encode(&Reply::Conflicts { conflicts }), "018219019a8181836161f56172"),
         (key::subject(&subject()), "34700073"),
+        (codec::encode(&RevocationRow { not_before: time(2), is_distrusted: true }), "018202f5"),
+        (key::revocation(&subject()), "3572700073"),
         (key::uid(7), "357500000007"),
         (key::gid(9), "356700000009"),
         (key::ACCOUNT_COUNTERS.to_vec(), "356e"),
