@@ -245,7 +245,7 @@ def test_personal_mount_has_the_groups_of_a_token(cluster_without_directory, iss
 def test_outage_disables_nobody_and_is_reported(cluster, issuer, ldap, hdfs):
     known, unknown = add_user(ldap), add_user(ldap)
     group = add_group(ldap, known)
-    show(cluster, known.name)
+    cluster.pod(issuer.token(known.name)).run("whoami")
     before = cluster.json("admin", "user", "ls")
     with ldap.outage():
         cluster.wait_for_finding("directory", ldap.starttls_url)

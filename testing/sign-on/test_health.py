@@ -94,9 +94,10 @@ def test_advice_for_a_taken_name_works(cluster, issuer, name):
 
 
 def test_safe_mode_allows_signing_in_and_locking_out(cluster, issuer, name):
+    pod = cluster.pod(issuer.token(name, iat=int(time.time()) - 1))
+    pod.run("whoami")
     cluster.run("admin", "safemode", "enter")
     try:
-        pod = cluster.pod(issuer.token(name, iat=int(time.time()) - 1))
         pod.run("fs", "ls", "/")
         cluster.run("admin", "user", "logout", name)
         assert "signed out" in pod.attempt("fs", "ls", "/").stderr

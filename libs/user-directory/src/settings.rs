@@ -45,6 +45,9 @@ pub struct DirectorySettings {
     /// The group whose members get the supergroup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admin_group: Option<String>,
+    /// The identity providers whose first sign-ins may claim a user of the directory. The default is all with `create_users`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub providers: Option<Vec<String>>,
     #[serde(default = "default_refresh_interval", with = "types::duration")]
     pub refresh_interval: Duration,
 }

@@ -4,6 +4,7 @@ mod accounts;
 mod directory;
 mod examples;
 mod rights_log;
+mod setting_problems;
 mod sign_in;
 mod token_groups;
 mod withdrawal;
@@ -232,9 +233,13 @@ impl v1::sign_on_server::SignOn for SignOnService {
 fn rights_problems(service: &ServiceContext) -> Result<Vec<v1::RightsProblem>, ViewError> {
     let mut problems = {
         let mut gaps = service.sign_on.group_gaps.lock();
-        gaps.retain(|name| query::user_with_name(&*service.state.store, name).is_ok_and(|row| row.is_some_and(|row| !row.is_disabled())));
+        gaps.retain(|name| {
+            query::user_with_name(&*service.state.store, name)
+                .is_ok_and(|row| row.is_some_and(|row| !row.is_disabled()))
+        });
         gaps.problems()
     };
+    problems.extend(setting_problems::find(&service.member.config.settings.sign_on));
     problems.extend(withdrawal::unexplained_superusers(service)?);
     Ok(problems)
 }

@@ -18,7 +18,7 @@ use rate_limit::{Rate, RateLimiter};
 use tokio::sync::Semaphore;
 use tonic::Status;
 use tracing::{debug, info, warn};
-use user_directory::{Directory, DirectoryError, DirectorySettings, Listing};
+use user_directory::{Directory, DirectoryError, DirectorySettings, ListedEntry, Listing};
 
 use self::plan::{AccountName, ImportRules, KnownAccounts};
 use self::progress::SyncProgress;
@@ -79,6 +79,26 @@ impl DirectorySync {
         Box::pin(self.import(service, AccountName::User(name.to_owned()), purpose)).await
     }
 
+    /// Returns whether the first sign-in at a provider may claim a user of the directory.
+    pub(crate) fn admits_provider(&self, provider: &str) -> bool {
+        self.settings.providers.as_ref().is_none_or(|names| names.iter().any(|name| name == provider))
+    }
+
+    /// Returns the uid that the directory has for a name at this moment, or `None` if it has no usable entry.
+    pub(crate) async fn current_uid(&self, name: &str) -> Result<Option<u32>, Status> {
+        self.admit_lookup(LookupPurpose::SignIn)?;
+        let listing = Box::pin(self.look_up_one(&AccountName::User(name.to_owned()))).await?;
+        Ok(match listing.users.get(name) {
+            Some(ListedEntry::Usable(user)) => Some(user.uid),
+            Some(ListedEntry::Unusable(_)) | None => None,
+        })
+    }
+
+    fn admit_lookup(&self, purpose: LookupPurpose) -> Result<(), Status> {
+        let refusal = || Status::resource_exhausted("too many unknown names are looked up in the directory; try again");
+        self.lookup_rate.admit(purpose, Instant::now()).then_some(()).ok_or_else(refusal)
+    }
+
     /// Imports a group, unless the cluster has it. Also succeeds if the name is absent or conflicts.
     pub(crate) async fn import_group(&self, service: &Arc<ServiceContext>, name: &str) -> Result<(), Status> {
         Box::pin(self.import(service, AccountName::Group(name.to_owned()), LookupPurpose::Resolution)).await
@@ -96,9 +116,7 @@ impl DirectorySync {
         if self.progress.lock().is_recent_miss(&name, Instant::now()) {
             return Ok(());
         }
-        if !self.lookup_rate.admit(purpose, Instant::now()) {
-            return Err(Status::resource_exhausted("too many unknown names are looked up in the directory; try again"));
-        }
+        self.admit_lookup(purpose)?;
         let listing = self.look_up_one(&name).await?;
         let known = state::read_listed(service, &listing).await?;
         let mut plan = plan::plan(&known, &listing, &self.rules());

@@ -15,7 +15,7 @@ use proto::v1::sign_in_refusal::Kind;
 use tonic::{Request, Status};
 use types::{Code, Timestamp};
 
-use super::directory::LookupPurpose;
+use super::directory::{DirectorySync, LookupPurpose};
 use super::rights_log;
 use super::token_groups::{self, GroupGap};
 use crate::audit::{AuditRecord, AuditSource};
@@ -103,7 +103,8 @@ pub(super) async fn handle(
 
 /// Withdraws the rights of a known subject that its provider does not admit any more.
 async fn refuse_subject(service: &ServiceContext, subject: Subject, issued: Timestamp) -> Result<(), Status> {
-    let user = query::user_of_subject(&*service.state.store, &subject).map_err(|error| Status::internal(error.to_string()))?;
+    let user =
+        query::user_of_subject(&*service.state.store, &subject).map_err(|error| Status::internal(error.to_string()))?;
     if user.is_some() && service.state.progress.level.get() >= LIFECYCLE_SINCE {
         submit(service, RefuseSubject { subject, issued }.into()).await?;
     }
@@ -171,15 +172,14 @@ async fn enrollment(service: &Arc<ServiceContext>, token: &VerifiedToken) -> Res
             token.provider
         ))
     })?;
+    if service.member.settings.is_safe_mode() {
+        return Err(SignInFailure::Refused(
+            Kind::Unavailable,
+            format!("a first sign-in is not possible now: {}", proto::SAFE_MODE),
+        ));
+    }
     if let Some(directory) = &service.sign_on.directory {
-        if query::user_with_name(&*service.state.store, &name)?.is_none() {
-            directory.import_user(service, &name, LookupPurpose::SignIn).await.map_err(|status| {
-                match status.code() {
-                    tonic::Code::Aborted => SignInFailure::Status(status),
-                    _ => SignInFailure::Refused(Kind::Unavailable, status.message().to_owned()),
-                }
-            })?;
-        }
+        check_link(service, directory, &token.provider, &name).await?;
         return Ok(Enrollment::Link { name });
     }
     // Policies and commands that name an account of the hosts would begin to mean the new user.
@@ -192,6 +192,41 @@ async fn enrollment(service: &Arc<ServiceContext>, token: &VerifiedToken) -> Res
              and ashlar admin user trust, or configure [namenode.directory]"
         ))),
         Err(error) => Err(SignInFailure::Refused(Kind::Unavailable, format!("the name service has failed: {error}"))),
+    }
+}
+
+/// Imports the user that a new subject claims, or else checks that its name still means the same person in the directory.
+async fn check_link(
+    service: &Arc<ServiceContext>,
+    directory: &DirectorySync,
+    provider: &str,
+    name: &str,
+) -> Result<(), SignInFailure> {
+    let denied = |message| Err(SignInFailure::Refused(Kind::Denied, message));
+    if !directory.admits_provider(provider) {
+        return denied(format!(
+            "provider {provider} is not among the providers of [namenode.directory]; an administrator can use ashlar admin user trust"
+        ));
+    }
+    let unavailable = |status: Status| match status.code() {
+        tonic::Code::Aborted => SignInFailure::Status(status),
+        _ => SignInFailure::Refused(Kind::Unavailable, status.message().to_owned()),
+    };
+    let Some(row) = query::user_with_name(&*service.state.store, name)? else {
+        return directory.import_user(service, name, LookupPurpose::SignIn).await.map_err(unavailable);
+    };
+    // The state machine refuses all other users, and has the advice for them.
+    if row.source != Some(AccountSource::Directory) || !row.subjects().is_empty() {
+        return Ok(());
+    }
+    match directory.current_uid(name).await.map_err(unavailable)? {
+        Some(uid) if uid == row.principal.uid => Ok(()),
+        Some(uid) => denied(format!(
+            "the name {name} has uid {} in the cluster, and {uid} in the directory, so it may be that of another person; an \
+             administrator can check ashlar admin doctor",
+            row.principal.uid
+        )),
+        None => Err(Error::NotInDirectory { name: name.to_owned() }.into()),
     }
 }
 
