@@ -187,7 +187,9 @@ async fn execute(client: &Client, config: &Config, command: UserCommand) -> Resu
         }
         UserCommand::Logout { name } => client.sign_out_user(&name).await?,
         UserCommand::Export => transfer::export(client).await?,
-        UserCommand::Import { file } => transfer::import(&with_user_name(client.admin(), config), &file).await?,
+        UserCommand::Import { file } => {
+            transfer::import(client, &with_user_name(client.admin(), config), &file).await?
+        }
     }
     Ok(())
 }

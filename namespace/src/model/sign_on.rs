@@ -58,6 +58,9 @@ pub(crate) struct AccountCounters {
     /// No id below this one is allocated, so that a new account never inherits the files of a removed one.
     #[n(2)]
     pub(crate) next_id: u32,
+    /// The first id of this cluster's own block, once it has imported accounts. From level 5 on.
+    #[n(3)]
+    pub(crate) block: Option<u32>,
 }
 
 /// A revocation of a subject that has left its user. From level 5 on.

@@ -10,6 +10,10 @@ use crate::rules::transaction::Transaction;
 const NOBODY: u32 = 65_534;
 /// The first id that is never allocated. Many programs treat ids as signed numbers.
 const END_OF_IDS: u32 = 1 << 31;
+/// The number of ids in the block of a cluster that shares accounts with others.
+const BLOCK_SIZE: u32 = 1_000_000;
+/// The lowest block. The ids below it are left to the default `first_id`, and to those that an operator chooses.
+const FIRST_BLOCK: u32 = 16;
 
 pub(crate) fn counters(view: &dyn View) -> Result<AccountCounters, ViewError> {
     Ok(view.row(key::ACCOUNT_COUNTERS)?.unwrap_or_default())
@@ -45,10 +49,32 @@ pub(crate) fn allocate(txn: &mut Transaction<'_>, first_id: u32) -> Outcome<u32>
     Err(Error::NoFreeId { start }.into())
 }
 
-/// Moves the allocator past an id that the allocator of another cluster has assigned.
+/// Moves the allocator past an id that the allocator of another cluster has assigned, unless this cluster's block lies elsewhere.
 pub(crate) fn reserve(txn: &mut Transaction<'_>, source: Option<&AccountSource>, id: u32) -> Result<(), ViewError> {
     if matches!(source, Some(AccountSource::Provider { .. })) && id < END_OF_IDS {
-        update_counters(txn, |counters| counters.next_id = counters.next_id.max(id + 1))?;
+        update_counters(txn, |counters| {
+            if counters.block.is_none_or(|block| (block..block + BLOCK_SIZE).contains(&id)) {
+                counters.next_id = counters.next_id.max(id + 1);
+            }
+        })?;
     }
     Ok(())
+}
+
+/// Moves the allocator to a block that the id of the cluster selects, unless it has one. `foreign_ids` are being imported.
+///
+/// The other cluster goes on allocating after an export, and a mirror brings files with those ids. If both clusters continued one
+/// sequence, the next new person here would own them.
+pub(crate) fn claim_block(txn: &mut Transaction<'_>, foreign_ids: &[u32]) -> Result<(), ViewError> {
+    let AccountCounters { next_id, block: None, .. } = counters(&txn.rows)? else { return Ok(()) };
+    let Some(cluster) = txn.system.cluster else { return Ok(()) };
+    // The block after a foreign id is left out too, because the other allocator may be about to enter it.
+    let is_foreign = |block: &u32| foreign_ids.iter().any(|id| (0..=1).contains(&block.wrapping_sub(id / BLOCK_SIZE)));
+    let lowest = FIRST_BLOCK.max(next_id / BLOCK_SIZE + 1);
+    let blocks: Vec<u32> = (lowest..END_OF_IDS / BLOCK_SIZE).filter(|block| !is_foreign(block)).collect();
+    let Some(position) = u128::from_be_bytes(*cluster.as_bytes()).checked_rem(blocks.len() as u128) else {
+        return Ok(());
+    };
+    let start = blocks[position as usize] * BLOCK_SIZE;
+    update_counters(txn, |counters| (counters.next_id, counters.block) = (start, Some(start)))
 }

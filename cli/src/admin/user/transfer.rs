@@ -1,5 +1,6 @@
 //! `ashlar admin user export` and `import`: copy users and groups between clusters as JSON lines.
 
+use std::collections::{BTreeSet, HashMap};
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
@@ -156,19 +157,42 @@ pub(super) async fn export(client: &Client) -> Result<(), CliError> {
 }
 
 /// Imports a file, or the standard input for `-`. Nothing is imported unless all lines are valid.
-pub(super) async fn import(admin: &Admin, path: &Path) -> Result<(), CliError> {
+pub(super) async fn import(client: &Client, admin: &Admin, path: &Path) -> Result<(), CliError> {
     let owned_path = path.to_owned();
     let bytes = tokio::task::spawn_blocking(move || read(&owned_path)).await.expect("reading does not panic")?;
     let invalid = |reason| CliError::Failed(format!("{}: {reason}; nothing was imported", path.display()));
     let ExportedAccounts { users, groups } = ExportedAccounts::parse(&bytes).map_err(invalid)?;
     let conflicts = admin.import_accounts(&users, &groups).await?;
     conflicts.iter().for_each(|conflict| exit::print_error(&format!("skipped {conflict}")));
+    let stored: HashMap<_, _> =
+        client.accounts().await?.into_iter().map(|account| (account.name.clone(), account)).collect();
+    for exported in &users {
+        if let Some(differences) = stored.get(&exported.name).and_then(|stored| differences(exported, stored)) {
+            exit::print_error(&format!("warning: user {} {differences}", exported.name));
+        }
+    }
     let mut out = CommandOutput::stdout();
     let users = count(users.len() as u64, "user", "users");
     let groups = count(groups.len() as u64, "group", "groups");
     out.line(format!("read {users} and {groups}; skipped {}", conflicts.len()))?;
     out.flush()?;
     if conflicts.is_empty() { Ok(()) } else { Err(CliError::Reported) }
+}
+
+/// Describes how a user differs from its export after an import. Another uid is a conflict, which is reported already.
+fn differences(exported: &Account, stored: &Account) -> Option<String> {
+    let gids = |account: &Account| (account.user.gid, BTreeSet::from_iter(account.user.groups.iter().copied()));
+    let subjects = |account: &Account| BTreeSet::from_iter(account.subjects.iter().map(Subject::to_string));
+    let is_disabled = |account: &Account| account.disabled || account.departed;
+    let differences = [
+        (is_disabled(exported) && !is_disabled(stored), "is enabled"),
+        (is_disabled(stored) && !is_disabled(exported), "is disabled"),
+        (gids(exported) != gids(stored), "has other groups"),
+        (subjects(exported) != subjects(stored), "has other subjects"),
+    ];
+    let found: Vec<_> = differences.into_iter().filter_map(|(differs, text)| differs.then_some(text)).collect();
+    (exported.user.uid == stored.user.uid && !found.is_empty())
+        .then(|| format!("{} in this cluster, unlike in the file; see ashlar admin user show", found.join(" and ")))
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, CliError> {
@@ -195,6 +219,16 @@ mod tests {
         let ExportedAccounts { users, groups } = ExportedAccounts::parse(text.as_bytes()).expect("the file is valid");
         let lines = groups.into_iter().map(AccountLine::from).chain(users.into_iter().map(AccountLine::from));
         assert_eq!(lines.map(|line| serde_json::to_string(&line).expect("JSON")).collect::<Vec<_>>(), [GROUP, USER]);
+    }
+
+    #[test]
+    fn remaining_differences_are_named() {
+        let user = |line: &str| ExportedAccounts::parse(line.as_bytes()).expect("the line is valid").users.remove(0);
+        let changed = USER.replace("true", "false").replace("[9]", "[]");
+        let text = differences(&user(USER), &user(&changed)).expect("they differ");
+        assert!(text.starts_with("is enabled and has other groups in this cluster"), "{text}");
+        assert_eq!(differences(&user(USER), &user(&USER.replace("[9]", "[9,9]"))), None);
+        assert_eq!(differences(&user(USER), &user(&changed.replace(":7", ":70"))), None);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Tests of sign-ins, logins, groups and imports of accounts.
 
+mod imports;
 mod revocations;
 mod statements;
 

@@ -3,10 +3,13 @@
 use types::{ClusterLevel, Timestamp};
 
 use super::hex;
-use crate::command::{Command, ExpireLogins, ImportAccounts, RefuseSubject, SignIn, SignOut, SyncDirectory, User, WithdrawGroups};
+use crate::command::{
+    Command, ExpireLogins, ImportAccounts, RefuseSubject, SignIn, SignOut, SyncDirectory, User, WithdrawGroups,
+};
 use crate::model::identity::PublicKey;
 use crate::model::sign_on::{
-    AccountConflict, AccountCounters, AccountSource, ClaimedGroups, Enrollment, GroupRow, GroupSettings, GroupStatement, LIFECYCLE_SINCE, LoginRow, LoginTerms, RevocationRow, Subject,
+    AccountConflict, AccountCounters, AccountSource, ClaimedGroups, Enrollment, GroupRow, GroupSettings,
+    GroupStatement, LIFECYCLE_SINCE, LoginRow, LoginTerms, RevocationRow, Subject,
 };
 use crate::model::{Principal, Reply, UserEdit, UserRow, codec, key};
 
@@ -93,7 +96,8 @@ fn rows_keep_their_bytes() {
         (codec::encode(&user), "018783070880f40182018161700281826170617303"),
         (codec::encode(&group()), "018209820080"),
         (codec::encode(&login), "018561618261706173010203"),
-        (codec::encode(&AccountCounters { users: 1, groups: 2, next_id: 3 }), "0183010203"),
+        (codec::encode(&AccountCounters { users: 1, groups: 2, next_id: 3, block: None }), "0183010203"),
+        (codec::encode(&AccountCounters { users: 1, groups: 2, next_id: 3, block: Some(4) }), "018401020304"),
         (codec::encode(&Reply::Conflicts { conflicts }), "018219019a8181836161f56172"),
         (key::subject(&subject()), "34700073"),
         (codec::encode(&RevocationRow { not_before: time(2), is_distrusted: true }), "018202f5"),
