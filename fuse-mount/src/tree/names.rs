@@ -283,7 +283,8 @@ impl MountedTree {
         let inode_id = self.ids.to_inode(inode);
         let open_file = self.files.buffered_file(inode_id);
         let _change_guard = self.files.coherence.mark_changing(inode_id);
-        if size.is_some() && open_file.is_some() && (handle.is_none() || self.is_squashed(user)) {
+        // The cluster lets an owner change any file that this session has open, and a handle outlives the `close` of a reader.
+        if size.is_some() && (handle.is_none() || self.is_squashed(user)) {
             self.check_access(user, inode_id, libc::W_OK).await?;
         }
         let origin = match handle.filter(|_| size.is_some()) {
