@@ -5,9 +5,11 @@ use fuser::{Errno, INodeNo};
 use types::Code;
 
 use crate::model::errno::FuseError;
+use crate::model::personal::PersonalIds;
 use crate::tree::names::MountedTree;
 
 const ACCESS_ACL: &[u8] = b"system.posix_acl_access";
+const DEFAULT_ACL: &[u8] = b"system.posix_acl_default";
 const CAPABILITY: &[u8] = b"security.capability";
 const LABEL: &[u8] = b"security.selinux";
 const CREATE_AND_REPLACE: i32 = libc::XATTR_CREATE | libc::XATTR_REPLACE;
@@ -55,6 +57,11 @@ impl MountedTree {
         Ok(root.no_xattrs && !root.access_acl && !root.default_acl)
     }
 
+    /// Returns the map for the ids in the value of an attribute, if it has any that must be mapped.
+    fn ids_in(&self, name: &[u8]) -> Option<PersonalIds> {
+        self.ids.personal.filter(|_| name == ACCESS_ACL || name == DEFAULT_ACL)
+    }
+
     /// Stores the dirty data of a file, because a write clears its capabilities only when it reaches the cluster.
     async fn flush_for_capabilities(&self, inode: INodeNo) {
         if let Some(file) = self.files.buffered_file(self.ids.to_inode(inode)) {
@@ -90,7 +97,8 @@ impl MountedTree {
         if let Some(result) = self.removed.with_directory(inode, |directory| directory.set_xattr(name, value, mode)) {
             return Ok(result?);
         }
-        let result = client.set_xattr(inode, name, value, mode).await;
+        let mapped = self.ids_in(name).map(|ids| ids.acl_to_cluster(value));
+        let result = client.set_xattr(inode, name, mapped.as_deref().unwrap_or(value), mode).await;
         self.files.coherence.mark_xattrs_changing(inode);
         // An ACL sets the mode too, which the kernel knows only if it checks permissions itself.
         if name == ACCESS_ACL && self.users.has_cluster_groups() {
@@ -116,7 +124,8 @@ impl MountedTree {
         if name == CAPABILITY {
             self.flush_for_capabilities(inode).await;
         }
-        Ok(self.client_for(user).xattr(self.ids.to_inode(inode), name).await?)
+        let value = self.client_for(user).xattr(self.ids.to_inode(inode), name).await?;
+        Ok(self.ids_in(name).map(|ids| ids.acl_to_local(&value)).unwrap_or(value))
     }
 
     /// Returns the names of all attributes, each terminated by a zero byte.
