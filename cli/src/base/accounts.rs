@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use accounts::{Precedence, ResolveError};
-use client::Client;
+use accounts::{Precedence, ResolveError, ResolvedUser};
+use client::{AccountSource, Client};
 use nonpoison::Mutex;
 
-use crate::base::exit::CliError;
+use crate::base::exit::{CliError, print_error};
 
 /// The names of the IDs that have been looked up, which saves a lookup for each line of a listing.
 type NameCache = Mutex<BTreeMap<u32, Option<String>>>;
@@ -70,10 +70,13 @@ pub(crate) async fn uid(client: &Client, text: &str) -> Result<u32, CliError> {
     if let Ok(number) = text.parse() {
         return Ok(name_service::user_by_name(text).ok().flatten().map_or(number, |user| user.uid));
     }
-    match accounts::resolve(client, text, Precedence::Host).await? {
-        Some(found) => Ok(found.into_user().uid),
-        None => Err(unknown_user(text)),
+    let found = accounts::resolve(client, text, Precedence::Host).await?.ok_or_else(|| unknown_user(text))?;
+    if let ResolvedUser::Host(local) = &found {
+        // Without sign-on, the output stays as scripts know it.
+        let account = client.account(text).await?.filter(|account| account.source != AccountSource::Operator);
+        warn_if_ambiguous("uid", text, local.uid, account.map(|account| account.user.uid));
     }
+    Ok(found.into_user().uid)
 }
 
 /// Resolves a group argument to a gid. Tries a local name, then a number, then a cluster group.
@@ -81,9 +84,20 @@ pub(crate) async fn gid(client: &Client, text: &str) -> Result<u32, CliError> {
     if let Ok(number) = text.parse() {
         return Ok(name_service::gid_of(text).ok().flatten().unwrap_or(number));
     }
-    accounts::resolve_group(client, text, Precedence::Host).await?.ok_or_else(|| {
+    let gid = accounts::resolve_group(client, text, Precedence::Host).await?.ok_or_else(|| {
         CliError::Usage(format!("unknown group {text:?}; use a name of this machine or the cluster, or a numeric gid"))
-    })
+    })?;
+    warn_if_ambiguous("gid", text, gid, client.group(text).await?.map(|group| group.gid));
+    Ok(gid)
+}
+
+fn warn_if_ambiguous(kind: &str, name: &str, chosen: u32, in_cluster: Option<u32>) {
+    if let Some(other) = in_cluster.filter(|other| *other != chosen) {
+        print_error(&format!(
+            "warning: {name:?} is {kind} {chosen} on this machine, which is used, but {kind} {other} in the cluster; for that one, \
+             repeat the command with {other}"
+        ));
+    }
 }
 
 pub(crate) fn unknown_user(name: &str) -> CliError {
