@@ -195,6 +195,16 @@ fn sign_on_logins() -> Result<()> {
 }
 
 #[test]
+fn sign_on_accounts() -> Result<()> {
+    run("sign-on/run.sh accounts", &[])
+}
+
+#[test]
+fn sign_on_account_search() -> Result<()> {
+    run("sign-on/run.sh account_search", &[])
+}
+
+#[test]
 fn sign_on_sts() -> Result<()> {
     run("sign-on/run.sh sts", &[])
 }

@@ -58,6 +58,13 @@ class Deployment(Cluster):
         settings.write(pod.config, settings.read(pod.config), {"credentials": {"token_file": pod.token_file}})
         return pod
 
+    def key_holder(self, user: str) -> Person:
+        """Returns a client with a new permanent key of a user."""
+        holder = self.person()
+        holder.config.unlink()
+        self.run("admin", "key", "create", f"--user={user}", f"--client-file={holder.config}")
+        return holder
+
     def mount_as(self, person: Person, *arguments: str) -> Path:
         """Mounts the cluster with further arguments of `ashlar mount`. The name of the directory is also that of the process."""
         return self.mount_at(self.directory / f"mount{next(self._numbers)}", *arguments, environment=person.environment)

@@ -63,6 +63,11 @@ class Person:
     def json(self, *arguments: str | Path) -> Any:
         return json.loads(self.run(*arguments, "--json"))
 
+    def make_due(self) -> None:
+        """Makes the next command renew the login."""
+        [file] = self.state.glob("*.json")
+        file.write_text(json.dumps(json.loads(file.read_text()) | {"renew_at_ms": 0}))
+
     def write_token(self, token: str) -> None:
         """Replaces `token_file` atomically, as a kubelet does."""
         new = self.token_file.with_suffix(".new")

@@ -88,10 +88,6 @@ def stored(person: Person) -> dict[str, Any]:
     return json.loads(login_file(person).read_text())
 
 
-def make_due(person: Person) -> None:
-    login_file(person).write_text(json.dumps(stored(person) | {"renew_at_ms": 0}))
-
-
 def wait_for_renewals(person: Person) -> None:
     """Waits until a login has been extended beyond its current end, and then once more."""
     for _ in range(2):
@@ -207,7 +203,7 @@ def test_login_keeps_its_key_only_for_the_same_user(cluster, issuer, name):
 def test_concurrent_commands_spend_a_refresh_token_once(cluster, issuer, name):
     person = cluster.person().login(issuer, name)
     first = stored(person)
-    make_due(person)
+    person.make_due()
     with ThreadPoolExecutor(8) as pool:
         list(pool.map(lambda _: person.run("fs", "ls", "/"), range(8)))
     assert stored(person)["refresh_token"] != first["refresh_token"]
@@ -217,7 +213,7 @@ def test_concurrent_commands_spend_a_refresh_token_once(cluster, issuer, name):
 
 def test_interrupted_command_stores_its_refresh_token(cluster, issuer, name, monkeypatch):
     person = cluster.person().login(issuer, name)
-    make_due(person)
+    person.make_due()
     exchange = issuer.routes["/token"]
     started = threading.Event()
 
@@ -241,12 +237,12 @@ def test_interrupted_command_stores_its_refresh_token(cluster, issuer, name, mon
 
 def test_valid_login_outlasts_its_provider(cluster, issuer, name):
     person = cluster.person().login(issuer, name)
-    make_due(person)
+    person.make_due()
     with issuer.outage():
         wait_until("the renewal is postponed", lambda: person.run("whoami") and stored(person)["renew_at_ms"], TIMEOUT)
         assert "unreachable" in failure(cluster.person(), "login")
     issuer.revoke(name)
-    make_due(person)
+    person.make_due()
     wait_until("the refresh token is dropped", lambda: person.run("whoami") and stored(person)["refresh_token"] is None, TIMEOUT)
     person.run("fs", "ls", "/")
 
