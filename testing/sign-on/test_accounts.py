@@ -6,7 +6,7 @@ import time
 
 import pytest
 from harness import settings
-from harness.commands import run
+from harness.commands import run, run_as
 from harness.issuer import next_second
 from harness.wait import wait_until
 from slapd import Slapd, user_dn, user_entry
@@ -169,4 +169,26 @@ def test_own_mount_maps_acls_and_protects_read_only_files(cluster, issuer, name)
         assert file.read_text() == "precious"
         with pytest.raises(PermissionError):
             os.truncate(file, 0)
+    cluster.kill(point.name)
+
+
+@pytest.mark.usefixtures("fuse")
+def test_shared_mount_refuses_a_disabled_user_alone(cluster):
+    host = cluster.person()
+    host.config.unlink()
+    cluster.run("admin", "key", "create", "--user=65534", "--acts-for=1000-59999", f"--client-file={host.config}")
+    users = {"leaver": 2001, "colleague": 2002}
+    for name, uid in users.items():
+        cluster.run("admin", "user", "add", name, f"--uid={uid}")
+    cluster.shared_directory("/scratch")
+    point = cluster.mount_as(host, "-o", "allow_other")
+
+    def can_write(uid, file):
+        return run_as(uid, [], f"echo text >{uid}-{file}", point / "scratch").returncode == 0
+
+    assert [can_write(uid, "first") for uid in users.values()] == [True, True]
+    cluster.run("admin", "user", "disable", "leaver")
+    assert [can_write(uid, file) for file in ("first", "second") for uid in users.values()] == [False, True, False, True]
+    cluster.run("admin", "user", "enable", "leaver")
+    assert can_write(users["leaver"], "third")
     cluster.kill(point.name)

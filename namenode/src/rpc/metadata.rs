@@ -8,6 +8,7 @@
 
 mod decode;
 mod delegations;
+mod disabled_users;
 mod encryption;
 mod feed_waits;
 mod progress;

@@ -100,6 +100,7 @@ impl ClientStream {
                 if let Some(pending) = self.work.pending.get_mut(&tag) {
                     pending.principal.clone_from(&principal);
                 }
+                self.check_enabled(principal.as_deref(), &request)?;
                 if class.is_some() && self.service.state.progress.level.get() < class::SINCE {
                     return Err(refusal_with(Code::NotSupported, NOT_FINALIZED));
                 }
