@@ -67,6 +67,8 @@ pub(crate) enum CliCommand {
     Logout(login::LogoutArgs),
     /// Show the user as whom the cluster sees this client
     Whoami(login::WhoamiArgs),
+    /// Print credentials of the logged-in user for S3 and Hadoop clients
+    Credentials(login::CredentialsArgs),
     /// Manage files and directories
     Fs(fs::FsArgs),
     /// Manage buckets and objects

@@ -98,6 +98,10 @@ async fn run(command: CliCommand) -> Result<(), CliError> {
             init_client_logging()?;
             login::whoami(args).await
         }
+        CliCommand::Credentials(args) => {
+            init_client_logging()?;
+            login::credentials(args).await
+        }
         CliCommand::Fs(args) => {
             init_client_logging()?;
             fs::run(args).await

@@ -1,6 +1,7 @@
 //! The sources of logins: the file that `ashlar login` writes for a person, and the `token_file` of a workload.
 
 mod file;
+mod id_token;
 mod interactive;
 mod provider;
 mod stored;
@@ -11,6 +12,7 @@ use std::path::PathBuf;
 use client::{Config, Credentials, Login, LoginClient};
 
 pub use file::LoginFile;
+pub use id_token::IdTokenSource;
 pub use interactive::{InteractiveLogin, LogoutReport, log_out};
 use stored::StoredLoginSource;
 use token_file::TokenFileSource;

@@ -28,6 +28,7 @@ class Gateway:
     def __init__(self, cluster, name, **settings):
         (directory := cluster.directory / name).mkdir()
         authority, certificate = write_certificates(directory)
+        self.authority = authority
         self.context = ssl.create_default_context(cafile=authority)
         defaults = {"sign_on": True, "tls": {"certificate": certificate, "key": certificate}, "superusers": ["hdfs"]}
         self.address = cluster.start_hdfs({"hdfs": defaults | settings}, name)
@@ -92,6 +93,14 @@ def hadoop(tmp_path):
                 process.kill()
 
     return start
+
+
+def test_login_serves_hadoop(cluster, issuer, gateway, hadoop, name):
+    person = cluster.person().login(issuer, name)
+    command = ["credentials", "--format=hadoop", f"--endpoint=https://{gateway.address}", f"--service={gateway.address}"]
+    assert "name its authority with --ca-file" in person.attempt(*command).stderr
+    with hadoop(gateway, person.run(*command, f"--ca-file={gateway.authority}").strip()) as send:
+        assert [send(f"{action} /shared/{name}") for action in ("write", "owner")] == ["ok", name]
 
 
 def test_hadoop_uses_a_token_until_its_user_is_signed_out(cluster, issuer, gateway, hadoop, name):

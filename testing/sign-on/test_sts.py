@@ -15,6 +15,7 @@ from urllib.parse import urlencode, urlsplit
 import pytest
 import urllib3
 from botocore.exceptions import ClientError
+from harness.commands import CHECKOUT
 from harness.issuer import next_second
 from harness.signing import SigningKey
 from harness.wait import TIMEOUT, wait_until
@@ -129,6 +130,28 @@ def test_boto3_and_the_cli_renew_expired_credentials(short_gateway, issuer, name
         assert pod.communicate("\n", TIMEOUT)[0] == f"{name}\n"
     run_aws("s3", "cp", token_file, f"s3://{name}/a")
     assert json.loads(run_aws("sts", "get-caller-identity"))["Arn"].endswith(f":assumed-role/{name}/pod")
+
+
+def test_login_serves_the_cli_and_boto3_through_the_documented_profile(cluster, gateway, issuer, name):
+    aws = TOOLS / "s3-clients/bin/aws"
+    if not aws.exists():
+        pytest.skip("the AWS CLI is missing; run scripts/tools.sh cluster")
+    person = cluster.person().login(issuer, name)
+    profile = (CHECKOUT / "docs/operations/logins.md").read_text().partition("```ini\n")[2].partition("```")[0]
+    config = person.home / "aws-config"
+    config.write_text(profile.replace("https://s3.example.com", gateway.url).replace("= ashlar ", f"= {cluster.ashlar} "))
+    environment = {key: value for key, value in person.environment.items() if not key.startswith("AWS_")}
+    environment |= {"AWS_CONFIG_FILE": str(config), "AWS_PROFILE": "ashlar", "AWS_EC2_METADATA_DISABLED": "true"}
+
+    def attempt(*command):
+        return subprocess.run(command, env=environment, input="\n", check=False, capture_output=True, text=True, timeout=TIMEOUT)
+
+    assert attempt(aws, "s3", "mb", f"s3://{name}").stderr == ""
+    assert attempt(sys.executable, "-c", POD).stdout == f"{name}\n"
+    assert cluster.pod(person.run("credentials", "--format=token")).json("whoami")["name"] == name
+    assert "is it an S3 gateway?" in person.attempt("credentials", "--format=aws", f"--endpoint={issuer.url}").stderr
+    cluster.run("admin", "user", "logout", name)
+    assert "run ashlar login" in attempt(aws, "s3", "ls").stderr
 
 
 def test_operation_list_is_complete():

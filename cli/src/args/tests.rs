@@ -58,6 +58,7 @@ fn valid_command_lines_parse() {
         "ashlar login --provider corp",
         "ashlar logout --config client.toml",
         "ashlar whoami --json",
+        "ashlar credentials --format aws --endpoint https://s3.example.com",
         "ashlar fs ls",
         "ashlar fs ls -l -R /a /b --json --bytes",
         "ashlar fs --cluster 127.0.0.1:8020 ls /",

@@ -1,5 +1,7 @@
-//! `ashlar login`, `ashlar logout` and `ashlar whoami`.
+//! `ashlar login`, `ashlar logout`, `ashlar whoami` and `ashlar credentials`.
 
+mod credentials;
+mod exchange;
 mod new_config;
 mod whoami;
 
@@ -12,6 +14,7 @@ use crate::cluster::args::ClusterArgs;
 use crate::cluster::session;
 use new_config::NewConfig;
 
+pub(crate) use credentials::{CredentialsArgs, credentials};
 pub(crate) use whoami::{WhoamiArgs, whoami};
 
 #[derive(Debug, clap::Args)]

@@ -33,7 +33,6 @@ impl StoredLoginSource {
     }
 
     async fn next_grant(&self, held: Option<&LoginGrant>) -> Result<LoginGrant, LoginError> {
-        let not_logged_in = || LoginError::Ended("not logged in; run ashlar login".to_owned());
         let locked = self.file.lock().await?;
         let mut record = self.file.read()?.ok_or_else(not_logged_in)?;
         let stored = record.grant(self.file.cluster_key());
@@ -41,24 +40,40 @@ impl StoredLoginSource {
         if Some(&stored) != held && !stored.is_due() {
             return Ok(stored);
         }
-        let Some(refresh_token) = record.refresh_token.clone() else { return Err(ended(&record)) };
+        self.renew_record(&locked, &mut record).await?;
+        Ok(record.grant(self.file.cluster_key()))
+    }
+
+    /// Renews the login whether or not that is due, and returns the ID token with which it did so.
+    pub(super) async fn fresh_token(&self) -> Result<String, LoginError> {
+        let locked = self.file.lock().await?;
+        let mut record = self.file.read()?.ok_or_else(not_logged_in)?;
+        self.renew_record(&locked, &mut record).await
+    }
+
+    /// Refreshes the login, and stores the consequence of a failure. Returns the new ID token.
+    async fn renew_record(&self, locked: &LockedLoginFile<'_>, record: &mut LoginRecord) -> Result<String, LoginError> {
+        let stored = record.grant(self.file.cluster_key());
+        let Some(refresh_token) = record.refresh_token.clone() else { return Err(ended(record)) };
         // A refresh would spend the token although its successor cannot be stored, as on a full disk.
-        locked.write(&record).await?;
-        match self.refresh(&locked, &mut record, &refresh_token).await {
-            Ok(()) => Ok(record.grant(self.file.cluster_key())),
+        locked.write(record).await?;
+        match self.refresh(locked, record, &refresh_token).await {
+            Ok(id_token) => Ok(id_token),
             Err(LoginError::Ended(reason)) => {
                 record.refresh_token = None;
                 record.end_reason = Some(reason);
-                locked.write(&record).await?;
-                Err(ended(&record))
+                locked.write(record).await?;
+                Err(ended(record))
             }
             Err(LoginError::Failed(reason)) if stored.remaining().is_zero() => Err(LoginError::Failed(format!(
                 "the login of {} has expired, and {reason}; try again, or run ashlar login",
                 record.name
             ))),
             Err(error) => {
-                record.postpone_renewal((stored.remaining() / 4).min(MAX_POSTPONEMENT));
-                locked.write(&record).await?;
+                if stored.is_due() {
+                    record.postpone_renewal((stored.remaining() / 4).min(MAX_POSTPONEMENT));
+                    locked.write(record).await?;
+                }
                 Err(error)
             }
         }
@@ -70,7 +85,7 @@ impl StoredLoginSource {
         locked: &LockedLoginFile<'_>,
         record: &mut LoginRecord,
         refresh_token: &str,
-    ) -> Result<(), LoginError> {
+    ) -> Result<String, LoginError> {
         let provider = provider::provider_of(&self.cluster, record).await?;
         let gate = self.refresh_gate.acquire().await.expect("the semaphore is never closed");
         let client = provider::discover(&provider).await.map_err(flow_failure)?;
@@ -86,8 +101,12 @@ impl StoredLoginSource {
         let accepted = self.cluster.sign_in(&record.key, &id_token, request).await.map_err(sign_in_failure)?;
         let refresh_token = record.refresh_token.take();
         *record = LoginRecord::new(record.key.clone(), &accepted, sent_at_ms, provider.issuer, refresh_token);
-        locked.write(record).await
+        locked.write(record).await.map(|()| id_token)
     }
+}
+
+fn not_logged_in() -> LoginError {
+    LoginError::Ended("not logged in; run ashlar login".to_owned())
 }
 
 fn ended(record: &LoginRecord) -> LoginError {

@@ -1,4 +1,4 @@
-//! The HTTP client for rare, small requests to outside services: identity providers and key services.
+//! The HTTP client for rare, small requests to outside services: identity providers, key services and gateways.
 
 use std::error::Error;
 use std::net::IpAddr;
@@ -31,6 +31,8 @@ pub struct HttpError(String);
 pub struct HttpClient {
     client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
     timeout: Duration,
+    /// The advice for a server whose certificate is not trusted.
+    trust_remedy: &'static str,
 }
 
 impl HttpClient {
@@ -45,12 +47,17 @@ impl HttpClient {
         let connector = HttpsConnectorBuilder::new().with_tls_config(config).https_or_http().enable_http1().build();
         // Requests are rare, and a pooled connection would be stale, or shared with a forked process.
         let client = Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build(connector);
-        Ok(Self { client, timeout: TIMEOUT })
+        Ok(Self { client, timeout: TIMEOUT, trust_remedy: "set ca_file to the provider's authority" })
     }
 
     #[must_use]
     pub fn with_timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
+    }
+
+    #[must_use]
+    pub fn with_trust_remedy(self, trust_remedy: &'static str) -> Self {
+        Self { trust_remedy, ..self }
     }
 
     /// Fetches a JSON document. Any status but 200 is an error.
@@ -72,6 +79,7 @@ impl HttpClient {
     }
 
     async fn exchange(&self, mut request: Request<Vec<u8>>) -> Result<Response<Vec<u8>>, String> {
+        let root_cause = |error: &(dyn Error + 'static)| tls_trust::describe_failure(error, self.trust_remedy);
         request.headers_mut().insert(USER_AGENT, HeaderValue::from_static("ashlar"));
         let response = self.client.request(request.map(Full::from)).await.map_err(|error| root_cause(&error))?;
         let (head, body) = response.into_parts();
@@ -87,10 +95,6 @@ impl HttpClient {
             Err(error) => Err(root_cause(&*error)),
         }
     }
-}
-
-fn root_cause(error: &(dyn Error + 'static)) -> String {
-    tls_trust::describe_failure(error, "set ca_file to the provider's authority")
 }
 
 /// Parses a URL of a service. Plain HTTP is accepted only on loopback, and only if its `base_url` uses it.
