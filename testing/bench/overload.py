@@ -120,7 +120,7 @@ def main() -> None:
     parser.add_argument("ashlar", help="the program")
     parser.add_argument("--only", nargs="+", choices=[*WORKLOADS, "catch-up"], default=list(WORKLOADS))
     parser.add_argument("--clients", nargs="+", type=int, default=[1, 4, 16, 64, 256, 1000, 4000], help="default: %(default)s")
-    parser.add_argument("--seconds", type=float, default=4, help="the time in which requests start, at each point; default: %(default)s")
+    parser.add_argument("--seconds", type=float, default=15, help="the time in which requests start, at each point; default: %(default)s")
     parser.add_argument("--descriptors", type=int, help="the hard limit of each server")
     arguments = parser.parse_args()
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
