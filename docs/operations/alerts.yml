@@ -231,7 +231,7 @@ groups:
           runbook: Add a datanode or a disk, or remove data. Below 5% the cluster counts as degraded.
           runbook_url: runbook.md#full-volume
       - alert: AshlarDatanodeOverloaded
-        expr: rate(ashlar_datanode_writes_total{result="busy"}[2m]) > 0
+        expr: rate(ashlar_datanode_writes_total{result="Busy"}[2m]) > 0
         for: 10m
         labels: { severity: ticket }
         annotations:

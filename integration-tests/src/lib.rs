@@ -7,6 +7,7 @@
 //! 3. Every wait has a deadline, and a timeout reports the condition that was awaited.
 //! 4. A test that calls [`TestCluster::finish`] fails on any ERROR in the logs that it did not expect.
 
+mod alerts;
 mod clock;
 mod cluster;
 pub mod containers;
@@ -40,6 +41,7 @@ mod wait;
 mod webhook;
 mod wire;
 
+pub use alerts::until_alert;
 pub use clock::ShiftedClock;
 pub use cluster::{ClusterOptions, TestCluster, binary, host_address};
 pub use content::{Pattern, check_content};

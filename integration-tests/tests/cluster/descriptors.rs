@@ -12,6 +12,7 @@ use client::{Client, Code, Config, CreateOptions, MkdirOptions};
 use futures::future::try_join_all;
 use integration_tests::{
     ClusterOptions, DEADLINE, Pattern, TestCluster, TestMount, binary, check_content, no_mounts_here, skipped, until,
+    until_alert,
 };
 use types::Path;
 
@@ -103,6 +104,7 @@ async fn namenode_that_is_full_of_clients_admits_nodes_and_reports_it() -> Resul
     idle_connection.write_all(PREFACE)?;
     let waiting_client = tokio::spawn(Client::connect(cluster.client_config()?));
     until_finding(&cluster, "refusing new clients").await?;
+    until_alert(&cluster, "nn1", "AshlarNamenodeOverloaded").await?;
     // The connection of the datanode has outlasted its time in the reserve by now.
     ensure!(admin(&cluster, &["status"])?["datanodes"]["alive"] == 1 && !cluster.log_of("dn1").contains("unreachable"));
     idle_connection.set_read_timeout(Some(DEADLINE))?;
@@ -159,6 +161,7 @@ async fn datanode_that_is_full_of_writers_serves_readers_and_reports_it() -> Res
     ensure!(error.code() == Code::Busy, "{error}");
     check_content(&mut client.open(&path(0)).await?, Pattern(0), LENGTH as u64).await?;
     until_finding(&cluster, "refusing new writes").await?;
+    until_alert(&cluster, "dn1", "AshlarDatanodeOverloaded").await?;
     for writer in writers {
         writer.close().await?;
     }

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context as _, Result, ensure};
 use client::AppendOptions;
 use client::objects::Versioning;
-use integration_tests::{ClusterOptions, ShiftedClock, TestCluster, binary, manual, until};
+use integration_tests::{ClusterOptions, ShiftedClock, TestCluster, binary, manual, until, until_alert};
 use types::versioning::{Retention, RetentionMode};
 use types::{Path, Reason, Timestamp};
 
@@ -56,6 +56,7 @@ async fn leader_whose_clock_jumps_keeps_the_time_and_hands_over() -> Result<()> 
     clock.set_ahead(TEN_YEARS)?;
     ensure!(lead_of_new_file(&cluster).await?.is_zero());
     until("another member leads", async || Ok(cluster.leader().await? != "nn1")).await?;
+    until_alert(&cluster, "nn1", "AshlarClockDisputed").await?;
     check_nothing_expires_early(&cluster).await?;
     cluster.finish(&[]).await
 }
@@ -91,6 +92,7 @@ async fn lease_is_valid_while_the_state_is_ahead() -> Result<()> {
         cluster.spawn(name)?;
     }
     crate::operator::until_finding(&cluster, "time-ahead").await?;
+    until_alert(&cluster, "nn1", "AshlarTimeAhead").await?;
     let client = cluster.client().await?;
     let writer = client.append(&Path::parse(b"/year/file")?, AppendOptions::default()).await?;
     let error = cluster.shell("ashlar fs recover /year/file").expect_err("the file has a writer").to_string();

@@ -6,7 +6,7 @@
 //! | file | incidents |
 //! |---|---|
 //! | `namenodes` | wrong port, port of another server, leader killed, majority killed, full disk, wrong clock, directory deleted under a running one, removed namenode in client.toml, majority lost permanently |
-//! | `state` | a damaged table of the leader, a namenode that is reset to a snapshot of its machine |
+//! | `state` | a damaged table of the leader, a namenode that is reset to a snapshot of its machine, a log that commits nothing |
 //! | `datanodes` | killed, hanging, copied identity, wrong clock, other version, flapping |
 //! | `disks` | full, read-only, replaced by an empty one; damaged and missing replicas |
 //! | `files` | lost writer, full quota, decommission without room, too few racks, wrong racks, slow datanode |

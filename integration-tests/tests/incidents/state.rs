@@ -1,11 +1,13 @@
-//! Incidents of the state of namenodes: damage, and a rollback.
+//! Incidents of the state of namenodes: damage, a rollback, and a log that commits nothing.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
 
 use anyhow::{Context, Result, ensure};
 use client::CreateOptions;
-use integration_tests::{ClusterOptions, Pattern, TestCluster, until, until_ok};
+use integration_tests::{
+    ClusterOptions, Pattern, SyscallFault, TestCluster, no_strace_here, skipped, until, until_alert, until_ok,
+};
 use types::Path;
 
 use crate::doctor::until_finding;
@@ -56,6 +58,7 @@ async fn damaged_state() -> Result<()> {
     let finding = until_finding(&cluster, "damaged-state").await?;
     ensure!(finding.summary.contains("checksum mismatch"), "{}", finding.summary);
     finding.runbook_commands("Damaged state", &[("ADDRESS", &cluster.address("nn2")?), ("NODE", "1")])?;
+    until_alert(&cluster, "nn1", "AshlarStateDamaged").await?;
     // A shutdown would add the fourth table.
     cluster.kill("nn1")?;
     cluster.finish(&["the state of this namenode is damaged"]).await
@@ -109,4 +112,33 @@ async fn rolled_back() -> Result<()> {
     cluster.until_healthy().await?;
     ensure!(cluster.log_of("nn1").matches("rolled back").count() == 1, "a restore is not a rollback");
     cluster.finish(&["rolled back"]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leader_that_commits_nothing_is_reported() -> Result<()> {
+    if skipped("a stalled log", &[no_strace_here()]) {
+        return Ok(());
+    }
+    let options = ClusterOptions { datanodes: 1, superuser: true, ..ClusterOptions::default() };
+    // By default, the followers would exit just as the stall is reported.
+    let options = options.with("ASHLAR_NAMENODE__STALL_ABORT", "5m").with("ASHLAR_NAMENODE__REPLICATION", "1");
+    let cluster = TestCluster::start(options).await?;
+    cluster.lead("nn1").await?;
+    let client = cluster.client().await?;
+    let mut slow_disks = Vec::new();
+    for follower in ["nn2", "nn3"] {
+        slow_disks.push(SyscallFault::inject(cluster.pid(follower)?, "fdatasync", "delay_enter=40s", None).await?);
+    }
+    let change = tokio::spawn({
+        let client = client.clone();
+        async move { anyhow::Ok(client.mkdir(&Path::parse(b"/late")?, Default::default()).await?) }
+    });
+    until_alert(&cluster, "nn1", "AshlarLogStalled").await?;
+    let report = String::from_utf8(cluster.ashlar_raw(&["admin", "doctor"]).stdout)?;
+    ensure!(report.contains("the leader has committed nothing for"), "{report}");
+    drop(slow_disks);
+    change.await??;
+    client.close().await?;
+    cluster.until_healthy().await?;
+    cluster.finish(&[]).await
 }
