@@ -53,6 +53,7 @@ pub fn writes(view: &dyn View, cluster: ClusterId, now: Timestamp) -> Result<Vec
         return Err(RestoreError::InodeNumbersExhausted);
     }
     system.next_inode = InodeId::new(system.next_inode.get() + skipped_inodes);
+    system.first_inode = Some(system.next_inode);
     system.next_session = SessionId::new(skip(system.next_session.get(), now));
     system.next_node = NodeId::new(system.next_node.get() + SKIPPED_NODES);
     system.first_generation = Some(GenStamp::new(skip(last_generation.get(), now)));
@@ -177,7 +178,7 @@ fn end_lock_delegations(view: &dyn View) -> Result<Vec<RowWrite>, ViewError> {
 
 /// Returns whether a block was written before the last restore. The replicas that its row lists may then no longer exist.
 pub fn is_restored(view: &dyn View, row: &BlockRow) -> Result<bool, ViewError> {
-    Ok(view.system()?.and_then(|system| system.first_generation).is_some_and(|first| row.generation < first))
+    Ok(view.system()?.is_some_and(|system| system.is_restored(row)))
 }
 
 /// Returns the volumes that were reconciled with the state since the last restore, or `None` if there was no restore.

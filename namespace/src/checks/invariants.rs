@@ -486,8 +486,7 @@ fn check_blocks(rows: &DecodedRows, non_file_blocks: &BTreeSet<BlockId>) {
     }
     let mut leaving_replicas = BTreeSet::new();
     for (block, row) in &rows.blocks {
-        let is_restored =
-            rows.system.as_ref().and_then(|system| system.first_generation).is_some_and(|first| row.generation < first);
+        let is_restored = rows.system.as_ref().is_some_and(|system| system.is_restored(row));
         assert!(row.is_readable() || !row.bad.is_empty() || is_restored, "{block} has no replica at all");
         let may_have_former = row.stripe.is_none() && row.length.get() > 0 && !row.former().is_empty();
         assert!(row.former.is_none() || may_have_former, "{block} has a needless list of former replicas");

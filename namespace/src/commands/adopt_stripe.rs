@@ -13,6 +13,9 @@ use crate::rules::stripes;
 use crate::rules::transaction::Transaction;
 use crate::rules::writer::FileUnderLease;
 
+/// No clock yields a generation this high, and a block that had one could run out of them.
+const END_OF_GENERATIONS: u64 = 1 << 62;
+
 /// Adds a stripe that was created after the backup from which the state was restored. Issued by the leader.
 ///
 /// Members that the state does not know become dead members. New rows list no replicas: the comparison of the disks adds those that exist.
@@ -76,7 +79,9 @@ impl AdoptStripe {
         };
         let code = row.code().filter(|_| stripes::is_well_formed(&row))?;
         let is_from_before = |described: &DescribedBlock| {
-            described.generation < txn.first_generation() && described.block.inode() < txn.system.next_inode
+            txn.system.is_restored(&new_row(id, described))
+                && described.generation.get() < END_OF_GENERATIONS
+                && described.block.inode() < txn.system.next_inode
         };
         let is_data = |column: &DescribedColumn| {
             column.blocks.iter().all(|member| member.length <= column_length && !id.has_parity(member.block))

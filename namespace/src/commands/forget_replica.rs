@@ -26,8 +26,7 @@ impl Operation for ForgetReplica {
     fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let Self { block, generation, storage } = *self;
         let mut row = replicas::committed(txn, block, generation)?;
-        let is_restored = generation < txn.first_generation();
-        if is_restored && replicas::take(&mut row.replicas, storage).is_some() {
+        if txn.system.is_restored(&row) && replicas::take(&mut row.replicas, storage).is_some() {
             txn.put_block(block, &row);
             txn.effect(Effect::ReplicationShort(block));
         }

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use minicbor::{Decode, Encode};
-use types::{BlockId, ClusterId, ClusterLevel, GenStamp, InodeId, NodeId, SessionId, Timestamp};
+use types::{BlockId, ClusterId, ClusterLevel, GenStamp, InodeId, NodeId, SessionId, StripeId, Timestamp};
 
+use crate::model::block::BlockRow;
 use crate::model::precondition::Precondition;
 use crate::model::snapshot::SnapshotTotals;
 
@@ -62,6 +63,9 @@ pub(crate) struct SystemRow {
     /// Absent until the time is set back. Needs level 5.
     #[n(18)]
     pub(crate) rewinds: Option<TimeRewinds>,
+    /// The lowest inode number that was allocated since the last restore. Needs level 5.
+    #[n(19)]
+    pub(crate) first_inode: Option<InodeId>,
 }
 
 /// The history of the commands that have set the time back.
@@ -110,6 +114,16 @@ impl SystemRow {
         // While the clock is behind, a precondition must still see that one change came after another.
         let is_ticking = requested < self.time && self.level >= Precondition::SINCE;
         self.time.saturating_add(Duration::from_nanos(is_ticking.into())).max(requested)
+    }
+
+    /// Returns whether a block was written before the last restore.
+    ///
+    /// Its generation usually shows that. But a stripe can be adopted from a history whose clocks were ahead after the backup, and whose
+    /// generations therefore exceed those of the restore. Inode numbers, which name stripes, do not follow the clocks.
+    pub(crate) fn is_restored(&self, row: &BlockRow) -> bool {
+        let is_old_stripe = |(stripe, first): (StripeId, InodeId)| stripe.parity_block(0).inode() < first;
+        self.first_generation.is_some_and(|first| row.generation < first)
+            || row.stripe.zip(self.first_inode).is_some_and(is_old_stripe)
     }
 
     /// Sets the time back.

@@ -86,6 +86,7 @@ impl<'a> Transaction<'a> {
             encryption_keys: None,
             feeds: None,
             rewinds: None,
+            first_inode: None,
         });
         let now = system.time_of_command(time);
         Ok(Self::at(view, system, now, session, principal))

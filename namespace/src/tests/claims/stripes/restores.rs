@@ -73,6 +73,43 @@ fn newer_members_are_adopted_as_dead() {
 }
 
 #[test]
+fn stripe_is_adopted_although_the_clocks_were_ahead_when_it_was_made() {
+    let mut world = StripeWorld::new(6, "any:4+2");
+    let old = [world.write("/old", LENGTH), world.write("/older", LENGTH)];
+    let backup = world.cluster.state.clone();
+    world.fill(10);
+    let mut disks = world.disks();
+    // More than a century, in microseconds.
+    let ahead = GenStamp::new(1 << 52);
+    let columns = disks.descriptions.iter_mut().flat_map(|description| &mut description.columns);
+    for newer in columns.flat_map(|column| &mut column.blocks).filter(|described| !old.contains(&described.block)) {
+        newer.generation = ahead;
+        disks.replicas.get_mut(&newer.block).expect("it is on the disks").0 = ahead;
+    }
+    world.restore(&backup, &disks);
+    assert_eq!(world.hosts_margins(&old), [2, 2]);
+    world.settle();
+    assert_eq!((world.hosts_margins(&old), world.data().len()), (vec![2, 2], 2), "only the old blocks remain");
+}
+
+#[test]
+fn stripe_from_after_the_restore_is_not_adopted() {
+    let mut world = StripeWorld::new(4, "any:2+2");
+    let backup = world.cluster.state.clone();
+    world.restore(&backup, &world.disks());
+    world.write("/0", LENGTH);
+    world.write("/1", LENGTH);
+    let uncoded = world.cluster.state.clone();
+    world.settle();
+    let description = world.disks().descriptions.remove(0);
+    // As after its retirement, the state has allocated its id, and has no row for it.
+    world.cluster.state = uncoded;
+    (0..10).for_each(|number| drop(world.cluster.run(mkdir(&format!("/directory{number}"))).expect("created")));
+    let refusal = Err(StripeError::Malformed(description.id).into());
+    assert_eq!(world.cluster.run(AdoptStripe { description }), refusal);
+}
+
+#[test]
 fn block_that_was_open_in_the_backup_is_committed() {
     let mut world = StripeWorld::new(4, "any:2+2");
     let other = world.write("/other", LENGTH);
