@@ -3,6 +3,8 @@
 //! Small files are stored inline and edited as bytes. Inline content that outgrows the limit is first converted to a
 //! block. If the file changes during the conversion, the operation is retried.
 
+use std::time::Instant;
+
 use bytes::Bytes;
 use proto::v1;
 use proto::v1::op::Kind as Op;
@@ -12,6 +14,7 @@ use types::{ByteSize, Code, InodeId, Reason, Timestamp};
 
 use crate::boxed;
 use crate::client::Client;
+use crate::files::conversion_budget::ConversionBudget;
 use crate::files::writer::{StoredBlock, level, repeat_on_key_change, store};
 use crate::metadata::{Metadata, Scope};
 use crate::model::attributes::{Attributes, Durability, Kind};
@@ -21,8 +24,6 @@ use crate::model::place::Place;
 use crate::model::placement::Copies;
 use crate::model::wire;
 
-/// The maximum number of attempts for a file whose inline content other clients change concurrently.
-const MAX_ATTEMPTS: usize = 8;
 /// The limit of the namenode on the blocks of one commit.
 const MAX_COMMIT_BLOCKS: usize = 1024;
 
@@ -231,12 +232,15 @@ impl Client {
             Op::Concat(v1::Concat { to: Some(wire::place(to)), from, terms: Some(terms(options)) })
         };
         let concat = async {
-            for _ in 0..MAX_ATTEMPTS {
+            let mut conversions = ConversionBudget::new(self.0.metadata.op_timeout());
+            while !conversions.is_spent() {
                 match send_write(&self.0.metadata, op(), Scope::Update).await {
                     Err(fault) if fault.code() == Code::StoredOtherwise => {
+                        let mut missed = None;
                         for place in std::iter::once(to).chain(from) {
-                            self.convert_to_blocks(place, options).await?;
+                            missed = self.convert_to_blocks(place, options).await?.or(missed);
                         }
+                        conversions.record(missed, Instant::now());
                     }
                     result => return result.map(|(written, _)| written.attributes),
                 }
@@ -289,14 +293,13 @@ impl Client {
     ) -> Result<Written, Fault> {
         let mut place = place.clone();
         let mut next = None;
-        let mut attempts = 0;
+        let mut conversions = ConversionBudget::new(self.0.metadata.op_timeout());
         loop {
             match send_write(&self.0.metadata, op(&place, next), Scope::Update).await {
                 Ok((written, None)) => return Ok(written),
                 Ok((written, more)) => (place, next) = (written.attributes.inode.into(), more),
-                Err(fault) if fault.code() == Code::StoredOtherwise && attempts < MAX_ATTEMPTS => {
-                    attempts += 1;
-                    self.convert_to_blocks(&place, options).await?;
+                Err(fault) if fault.code() == Code::StoredOtherwise && !conversions.is_spent() => {
+                    conversions.record(self.convert_to_blocks(&place, options).await?, Instant::now());
                 }
                 Err(fault) => return Err(fault),
             }
@@ -369,10 +372,11 @@ impl Client {
         append: bool,
         options: ContentOptions,
     ) -> Result<Written, Fault> {
-        for _ in 0..MAX_ATTEMPTS {
+        let mut conversions = ConversionBudget::new(self.0.metadata.op_timeout());
+        while !conversions.is_spent() {
             match self.try_commit(place, &blocks, edits, append, None, options).await {
                 Err(fault) if fault.code() == Code::StoredOtherwise && !blocks.is_empty() => {
-                    self.convert_to_blocks(place, options).await?;
+                    conversions.record(self.convert_to_blocks(place, options).await?, Instant::now());
                 }
                 Err(fault) => {
                     if let (Fault::SessionLost, Some(block)) = (&fault, blocks.first()) {
@@ -413,21 +417,21 @@ impl Client {
         Ok((blocks, edits))
     }
 
-    /// Converts the inline content of a file to blocks. Does nothing if the content changes concurrently.
+    /// Converts the inline content of a file to blocks. If that has changed meanwhile, it does nothing, and returns what it had read.
     #[boxed]
-    async fn convert_to_blocks(&self, place: &Place, options: ContentOptions) -> Result<(), Fault> {
+    async fn convert_to_blocks(&self, place: &Place, options: ContentOptions) -> Result<Option<Bytes>, Fault> {
         let (file, inline) = self.fetch_inline(place).await?;
-        let Some(content) = inline.filter(|content| !content.is_empty()) else { return Ok(()) };
+        let Some(content) = inline.filter(|content| !content.is_empty()) else { return Ok(None) };
         let (blocks, edits) = self.store_pieces(&file, 0, content.clone(), options).await?;
         let keep_mtime = ContentOptions { mtime: Some(file.mtime), ..options };
-        match self.try_commit(place, &blocks, &edits, false, Some(content), keep_mtime).await {
+        match self.try_commit(place, &blocks, &edits, false, Some(content.clone()), keep_mtime).await {
             Ok(_) => {
                 blocks.into_iter().for_each(|block| block.allocation.mark_committed());
-                Ok(())
+                Ok(None)
             }
             // The content or the key has changed concurrently, and the caller retries.
             Err(fault) if fault.code() == Code::StoredOtherwise || fault.reason() == Some(Reason::KeyMismatch) => {
-                Ok(())
+                Ok(Some(content))
             }
             Err(fault) => Err(fault),
         }

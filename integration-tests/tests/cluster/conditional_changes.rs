@@ -107,3 +107,23 @@ async fn open_is_repeated_after_its_session_has_ended() -> Result<()> {
     ensure!(mkdir.is_err_and(|error| error.code() == Code::Unknown), "a lasting change must not be repeated");
     cluster.finish(&[]).await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn inline_file_grows_while_another_client_appends() -> Result<()> {
+    const APPENDERS: usize = 4;
+    const LINES: usize = 100;
+    let (cluster, client, _) = start().await?;
+    let other = cluster.client().await?;
+    let log = client.put(Path::parse(b"/log")?, Bytes::from_static(b"a"), CreateOptions::default()).await?.inode;
+    let append = async |_| {
+        for _ in 0..LINES {
+            other.append_whole(log, Bytes::from_static(b"a"), ContentOptions::default()).await?;
+        }
+        Ok(())
+    };
+    let appends = futures::future::try_join_all((0..APPENDERS).map(append));
+    futures::try_join!(appends, client.grow(log, LENGTH, ContentOptions::default()))?;
+    ensure!(cluster.shell("ashlar fs cat /log | tr -cd a")?.len() == 1 + APPENDERS * LINES);
+    ensure!(client.stat(log).await?.length.get() >= LENGTH);
+    cluster.finish(&[]).await
+}
