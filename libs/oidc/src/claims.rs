@@ -40,7 +40,7 @@ pub struct VerifiedToken {
     pub groups: TokenGroups,
 }
 
-/// What a token states about the groups of its subject.
+/// The group memberships in a token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TokenGroups {
     /// The provider has no `groups_claim`.
