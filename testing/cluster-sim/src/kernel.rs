@@ -16,8 +16,8 @@ use std::time::Duration;
 
 use tracing::trace;
 
-use cache::Caches;
 pub(crate) use cache::PAGE;
+use cache::{AttributeGroup, Caches};
 use connection::Connection;
 pub(crate) use files::{LockKind, OpenFile};
 use monitor::Monitor;
@@ -34,12 +34,12 @@ pub(crate) struct FuseKernel {
 impl FuseKernel {
     /// Prepares for a new daemon, whose first request must be the handshake.
     pub(crate) fn expect_daemon(&self) {
-        self.connection.abort_read_requests();
+        self.daemon_ended();
         self.connection.send(Opcode::Init, 0, Arguments::init());
     }
 
     pub(crate) fn daemon_ended(&self) {
-        self.connection.abort_read_requests();
+        self.connection.abort_read_requests().into_iter().for_each(|node| self.unreference(node));
     }
 
     /// Records a time during which the daemon cannot invalidate the caches.
@@ -55,8 +55,18 @@ impl FuseKernel {
     /// Drops all that no program uses, as under memory pressure.
     pub(crate) fn drop_caches(&self) {
         for (node, lookups) in self.caches.with(|caches| caches.shrink(ROOT)) {
-            self.connection.send(Opcode::Forget, node, Arguments::default().longs(&[lookups]));
+            self.forget(node, lookups);
         }
+    }
+
+    fn unreference(&self, node: u64) {
+        if let Some(lookups) = self.caches.with(|caches| caches.unreference(node)) {
+            self.forget(node, lookups);
+        }
+    }
+
+    fn forget(&self, node: u64, lookups: u64) {
+        self.connection.send(Opcode::Forget, node, Arguments::default().longs(&[lookups]));
     }
 
     /// Runs `call` under the lock of an inode. Only programs do, so the holder cannot die before its kernel.
@@ -85,10 +95,11 @@ impl FuseKernel {
         }
     }
 
-    /// `fuse_update_attributes`: requests the attributes unless they are valid.
-    fn refresh_attributes(&self, node: u64, handle: Option<u64>) -> Result<(), c_int> {
-        let (expires, version) = self.caches.with(|caches| (caches.inode(node).expires, caches.version));
-        if expires <= virtual_os::now() {
+    /// `fuse_update_attributes`: requests the attributes unless the `needed` ones are valid.
+    fn refresh_attributes(&self, node: u64, needed: AttributeGroup, handle: Option<u64>) -> Result<(), c_int> {
+        let now = virtual_os::now();
+        let (is_valid, version) = self.caches.with(|caches| (caches.inode(node).is_valid(needed, now), caches.version));
+        if !is_valid {
             let arguments = Arguments::default().words(&[handle.is_some().into(), 0]).longs(&[handle.unwrap_or(0)]);
             let reply = self.connection.call(Opcode::GetAttributes, node, arguments)?;
             self.apply_attributes(node, Attributes::from_reply(&reply), Some(version));
@@ -102,7 +113,7 @@ impl FuseKernel {
         self.caches.with(|caches| caches.inodes.contains_key(&node)).then_some(()).ok_or(libc::ENOENT)?;
         match code {
             protocol::NOTIFY_INODE => {
-                self.caches.with(|caches| caches.touch(node).expires = Duration::ZERO);
+                self.caches.with(|caches| caches.touch(node).invalidate(AttributeGroup::Mode));
                 if long_at(body, 8).cast_signed() >= 0 {
                     self.drop_pages(node, ALL_PAGES);
                 }
@@ -113,7 +124,7 @@ impl FuseKernel {
                 self.caches.wait_for(|caches| {
                     (!caches.inode(ROOT).is_locked).then(|| {
                         caches.names.get_mut(&*name).ok_or(libc::ENOENT)?.expires = Duration::ZERO;
-                        caches.inode(ROOT).expires = Duration::ZERO;
+                        caches.inode(ROOT).invalidate(AttributeGroup::Mode);
                         Ok(())
                     })
                 })
@@ -141,7 +152,11 @@ impl virtual_os::Device for FuseKernel {
         let (code, body) = (word_at(message, 4).cast_signed(), &message[REPLY_HEADER..]);
         match long_at(message, 8) {
             0 => self.notify(code, body),
-            unique => self.connection.complete(unique, if code == 0 { Ok(body.to_vec()) } else { Err(-code) }),
+            unique => {
+                let reply = if code == 0 { Ok(body.to_vec()) } else { Err(-code) };
+                self.connection.complete(unique, reply)?.into_iter().for_each(|node| self.unreference(node));
+                Ok(())
+            }
         }
     }
 }

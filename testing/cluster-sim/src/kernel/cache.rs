@@ -24,12 +24,25 @@ pub(super) struct Name {
     pub(super) expires: Duration,
 }
 
+/// The groups of attributes that calls need and invalidate. Invalidating one also invalidates those before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum AttributeGroup {
+    /// Only fstat(2) needs these.
+    Times,
+    /// A read needs it.
+    Size,
+    /// A check of permissions needs it.
+    Mode,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Inode {
     pub(super) size: u64,
     modified: (u64, u32),
     /// The time until which the attributes are valid.
-    pub(super) expires: Duration,
+    expires: Duration,
+    /// `fuse_inode.inval_mask`: the last group that is invalid before that time.
+    invalid: Option<AttributeGroup>,
     pub(super) version: u64,
     /// `FUSE_I_SIZE_UNSTABLE`: a call that changes the size is running.
     pub(super) is_resizing: bool,
@@ -42,12 +55,35 @@ pub(super) struct Inode {
     pub(super) is_locked: bool,
     /// The number of replies that have named this inode.
     pub(super) lookups: u64,
-    /// The number of descriptors and of running calls that keep it cached.
+    /// The number of descriptors, running calls and unanswered releases that keep it cached.
     pub(super) users: u32,
 }
 
 pub(super) fn pages_of(range: &Range<u64>) -> Range<u64> {
     range.start / PAGE..range.end.div_ceil(PAGE)
+}
+
+impl Inode {
+    pub(super) fn invalidate(&mut self, group: AttributeGroup) {
+        self.invalid = self.invalid.max(Some(group));
+    }
+
+    pub(super) fn is_valid(&self, group: AttributeGroup, now: Duration) -> bool {
+        now < self.expires && self.invalid < Some(group)
+    }
+
+    /// `truncate_pagecache_range`: drops the pages within `range`, and zeroes its part of those at its edges. Returns
+    /// `None` without a change while one of them is locked.
+    pub(super) fn punch(&mut self, range: &Range<u64>) -> Option<()> {
+        self.locked_pages.range(pages_of(range)).next().is_none().then(|| {
+            self.pages.retain(|page, bytes| {
+                let within = |offset: u64| offset.saturating_sub(page * PAGE).min(PAGE) as usize;
+                let hole = &mut bytes[within(range.start)..within(range.end)];
+                hole.fill(0);
+                hole.len() < PAGE as usize
+            });
+        })
+    }
 }
 
 impl Caches {
@@ -74,14 +110,23 @@ impl Caches {
         let inode = self.touch(node);
         let has_changed = (inode.size, inode.modified) != (attributes.size, attributes.modified);
         (inode.size, inode.modified, inode.expires) = (attributes.size, attributes.modified, now + attributes.lifetime);
+        inode.invalid = None;
         has_changed
     }
 
-    /// `fuse_write_update_attr`: extends the file to `end`, and invalidates its attributes.
+    /// `fuse_write_update_attr`: extends the file to `end`, and invalidates its size and times.
     pub(super) fn record_write(&mut self, node: u64, end: u64) {
         let inode = self.touch(node);
         inode.size = inode.size.max(end);
-        inode.expires = Duration::ZERO;
+        inode.invalidate(AttributeGroup::Size);
+    }
+
+    /// `iput`: ends one use of an inode. FUSE caches no inode without a name or a user, so this may evict it, and then
+    /// returns its count of lookups.
+    pub(super) fn unreference(&mut self, node: u64) -> Option<u64> {
+        self.inode(node).users -= 1;
+        let is_kept = self.inode(node).users > 0 || self.names.values().any(|name| name.node == node);
+        if is_kept { None } else { self.inodes.remove(&node).map(|inode| inode.lookups) }
     }
 
     /// Drops the inodes that no program uses, with their names, as under memory pressure. Returns their counts of lookups.

@@ -31,6 +31,7 @@ struct Queues {
 #[derive(Debug)]
 struct PendingRequest {
     opcode: Opcode,
+    node: u64,
     sent: Duration,
     reply: mpsc::Sender<Reply>,
 }
@@ -57,7 +58,7 @@ impl Connection {
                 queues.unread.push_back(request)
             }
             if opcode != Opcode::Forget {
-                queues.pending.insert(unique, PendingRequest { opcode, sent, reply });
+                queues.pending.insert(unique, PendingRequest { opcode, node, sent, reply });
             }
         });
         receiver
@@ -75,7 +76,8 @@ impl Connection {
         self.0.wait_for(|queues| queues.unread.pop_front()).1
     }
 
-    pub(super) fn complete(&self, unique: u64, reply: Reply) -> Result<(), c_int> {
+    /// Delivers a reply. Returns the node of the request if that is a release.
+    pub(super) fn complete(&self, unique: u64, reply: Reply) -> Result<Option<u64>, c_int> {
         let request = self.0.with(|queues| queues.pending.remove(&unique)).ok_or(libc::ENOENT)?;
         let time = request.sent..virtual_os::now();
         if request.blocks_invalidations() && time.end - time.start > SLOW_REQUEST {
@@ -83,11 +85,12 @@ impl Connection {
         }
         // No thread waits for the reply to a release.
         let _ = request.reply.send(reply);
-        Ok(())
+        Ok((request.opcode == Opcode::Release).then_some(request.node))
     }
 
-    /// Fails the requests that a daemon had read when it ended. The others wait for its successor.
-    pub(super) fn abort_read_requests(&self) {
+    /// Fails the requests that a daemon had read when it ended. The others wait for its successor. Returns the nodes of
+    /// the failed releases.
+    pub(super) fn abort_read_requests(&self) -> Vec<u64> {
         let read: Vec<u64> = self.0.with(|queues| {
             queues
                 .unread
@@ -95,9 +98,8 @@ impl Connection {
             let is_read = |unique: &u64| queues.unread.iter().all(|(other, _)| other != unique);
             queues.pending.keys().copied().filter(is_read).collect()
         });
-        for unique in read {
-            self.complete(unique, Err(libc::ECONNABORTED)).expect("the request is pending");
-        }
+        let abort = |unique| self.complete(unique, Err(libc::ECONNABORTED)).expect("the request is pending");
+        read.into_iter().filter_map(abort).collect()
     }
 
     pub(super) fn add_delay(&self, time: Range<Duration>) {

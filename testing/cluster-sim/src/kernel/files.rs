@@ -3,7 +3,7 @@
 use std::ffi::c_int;
 use std::ops::Range;
 
-use super::cache::{Inode, PAGE, pages_of};
+use super::cache::{AttributeGroup, Inode, PAGE, pages_of};
 use super::connection::Reply;
 use super::protocol::{Arguments, Attributes, OPEN_DIRECT_IO, Opcode, SET_HANDLE, SET_SIZE, WRITE_CACHE, word_at};
 use super::{ALL_PAGES, FuseKernel};
@@ -27,7 +27,7 @@ pub(super) struct InodeReference<'a> {
 
 impl Drop for InodeReference<'_> {
     fn drop(&mut self) {
-        self.kernel.caches.with(|caches| caches.inode(self.node).users -= 1);
+        self.kernel.unreference(self.node);
     }
 }
 
@@ -51,7 +51,7 @@ impl OpenFile<'_> {
         Arguments::default().longs(&[self.handle])
     }
 
-    fn cached<T>(&self, access: impl FnOnce(&mut Inode) -> T) -> T {
+    pub(super) fn cached<T>(&self, access: impl FnOnce(&mut Inode) -> T) -> T {
         self.inode.kernel.caches.with(|caches| access(caches.inode(self.inode.node)))
     }
 
@@ -76,7 +76,7 @@ impl OpenFile<'_> {
 
     /// Returns the size, as fstat(2) does.
     pub(crate) fn size(&self) -> Result<u64, c_int> {
-        self.inode.kernel.refresh_attributes(self.inode.node, None)?;
+        self.inode.kernel.refresh_attributes(self.inode.node, AttributeGroup::Times, None)?;
         Ok(self.cached(|inode| inode.size))
     }
 
@@ -88,14 +88,18 @@ impl OpenFile<'_> {
     /// Reads like pread(2).
     pub(crate) fn read(&self, range: Range<u64>) -> Result<Vec<u8>, c_int> {
         if self.open_flags & OPEN_DIRECT_IO != 0 {
-            return self.call(Opcode::Read, self.transfer_arguments(range.start, (range.end - range.start) as usize));
+            return self.send_read(range.start, (range.end - range.start) as usize);
         }
-        self.inode.kernel.refresh_attributes(self.inode.node, Some(self.handle))?;
+        self.inode.kernel.refresh_attributes(self.inode.node, AttributeGroup::Size, Some(self.handle))?;
         self.read_mapped(range)
     }
 
-    /// Reads through the page cache without checking the attributes, as through a mapping.
+    /// Reads through the page cache without checking the attributes, as through a new mapping.
     pub(crate) fn read_mapped(&self, range: Range<u64>) -> Result<Vec<u8>, c_int> {
+        // `fuse_file_mmap` does not trust the pages of a file that bypasses the cache.
+        if self.open_flags & OPEN_DIRECT_IO != 0 {
+            self.inode.kernel.drop_pages(self.inode.node, ALL_PAGES);
+        }
         let mut bytes = Vec::new();
         loop {
             let offset = range.start + bytes.len() as u64;
@@ -129,7 +133,7 @@ impl OpenFile<'_> {
         let (node, caches) = (self.inode.node, &self.inode.kernel.caches);
         let (offset, length) = (pages.start * PAGE, ((pages.end - pages.start) * PAGE) as usize);
         let version = caches.with(|caches| caches.version);
-        let result = self.call(Opcode::Read, self.transfer_arguments(offset, length)).map(|mut bytes| {
+        let result = self.send_read(offset, length).map(|mut bytes| {
             caches.with(|caches| {
                 // `fuse_read_update_size`: a short read marks the end of the file.
                 let (end, inode) = (offset + bytes.len() as u64, caches.inode(node));
@@ -142,6 +146,13 @@ impl OpenFile<'_> {
         });
         self.unlock_pages(pages);
         result
+    }
+
+    /// Requests bytes. `fuse_invalidate_atime` then makes the next fstat(2) request all attributes.
+    fn send_read(&self, offset: u64, length: usize) -> Reply {
+        let reply = self.call(Opcode::Read, self.transfer_arguments(offset, length));
+        self.cached(|inode| inode.invalidate(AttributeGroup::Times));
+        reply
     }
 
     fn send_write(&self, offset: u64, bytes: &[u8]) -> Result<(), c_int> {
@@ -214,7 +225,8 @@ impl OpenFile<'_> {
         });
         let arguments = self.arguments().longs(&[offset]).words(&[bytes.len() as u32, WRITE_CACHE]).longs(&[0, 0]);
         let result = self.call(Opcode::Write, arguments.bytes(bytes));
-        self.inode.kernel.caches.with(|caches| caches.record_write(node, 0));
+        // `fuse_writepage_end` leaves the size valid.
+        self.cached(|inode| inode.invalidate(AttributeGroup::Times));
         self.unlock_pages(pages);
         result.map(drop)
     }
@@ -237,7 +249,13 @@ impl OpenFile<'_> {
         self.change(u64::MAX, || {
             let arguments = Arguments::default().words(&[SET_SIZE | SET_HANDLE, 0]).longs(&[self.handle, size]);
             let reply = self.call(Opcode::SetAttributes, arguments.words(&[0; 16]))?;
-            self.inode.kernel.apply_attributes(self.inode.node, Attributes::from_reply(&reply), None);
+            let (kernel, node, attributes) = (self.inode.kernel, self.inode.node, Attributes::from_reply(&reply));
+            let (old_size, now) = (self.cached(|inode| inode.size), virtual_os::now());
+            kernel.caches.with(|caches| caches.apply(node, attributes, None, now));
+            // `fuse_do_setattr` keeps the pages if only the time of modification has changed.
+            if attributes.size != old_size {
+                kernel.drop_pages(node, ALL_PAGES);
+            }
             Ok(())
         })
     }
@@ -254,7 +272,7 @@ impl OpenFile<'_> {
             )?;
             kernel.caches.with(|caches| caches.record_write(node, end));
             if is_punch {
-                kernel.drop_pages(node, ALL_PAGES);
+                kernel.caches.wait_for(|caches| caches.inode(node).punch(&range));
             }
             Ok(())
         })
@@ -283,6 +301,8 @@ impl OpenFile<'_> {
 impl Drop for OpenFile<'_> {
     fn drop(&mut self) {
         let arguments = self.arguments().words(&[self.flags as u32, 0]).longs(&[0]);
+        // `fuse_prepare_release`: the inode stays until the reply, so no `FORGET` overtakes the release.
+        self.cached(|inode| inode.users += 1);
         self.inode.kernel.connection.send(Opcode::Release, self.inode.node, arguments);
     }
 }

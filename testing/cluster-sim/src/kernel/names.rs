@@ -3,7 +3,7 @@
 use std::ffi::c_int;
 use std::time::Duration;
 
-use super::cache::Name;
+use super::cache::{AttributeGroup, Name};
 use super::files::{InodeReference, OpenFile};
 use super::protocol::{Arguments, Entry, OPEN_KEEP_CACHE, Opcode, ROOT, long_at, word_at};
 use super::{ALL_PAGES, FuseKernel};
@@ -80,11 +80,21 @@ impl FuseKernel {
     /// Runs a change of the directory under its lock, after the check of permissions.
     fn change_directory<T>(&self, change: impl Fn(bool) -> Result<T, c_int>) -> Result<T, c_int> {
         retry_if_stale(|is_forced| {
-            self.refresh_attributes(ROOT, None)?;
+            self.refresh_attributes(ROOT, AttributeGroup::Mode, None)?;
             let result = self.with_inode_lock(ROOT, || change(is_forced));
-            self.caches.with(|caches| caches.inode(ROOT).expires = Duration::ZERO);
+            self.caches.with(|caches| caches.inode(ROOT).invalidate(AttributeGroup::Mode));
             result
         })
+    }
+
+    /// Sends a request that removes or replaces `names`. `fuse_invalidate_entry` drops them if they prove to be stale.
+    fn call_on_names(&self, opcode: Opcode, arguments: Arguments, names: &[&str]) -> Result<(), c_int> {
+        let result = self.connection.call(opcode, ROOT, arguments).map(drop);
+        if result == Err(libc::ENOENT) {
+            self.caches
+                .with(|caches| caches.names.retain(|name, cached| cached.node == 0 || !names.contains(&&**name)));
+        }
+        result
     }
 
     fn finish_open<'a>(&self, inode: InodeReference<'a>, reply: &[u8], flags: c_int, owner: u64) -> OpenFile<'a> {
@@ -98,13 +108,13 @@ impl FuseKernel {
     /// Opens an existing file for the process `owner`.
     pub(crate) fn open(&self, name: &str, flags: c_int, owner: u64) -> Result<OpenFile<'_>, c_int> {
         retry_if_stale(|is_forced| {
-            self.refresh_attributes(ROOT, None)?;
+            self.refresh_attributes(ROOT, AttributeGroup::Mode, None)?;
             let found = match self.revalidate(name, is_forced) {
                 Some(cached) => cached,
                 None => self.with_inode_lock(ROOT, || self.resolve_locked(name, is_forced))?,
             };
             let inode = found.ok_or(libc::ENOENT)?;
-            self.refresh_attributes(inode.node, None)?;
+            self.refresh_attributes(inode.node, AttributeGroup::Mode, None)?;
             let reply =
                 self.connection.call(Opcode::Open, inode.node, Arguments::default().words(&[flags as u32, 0]))?;
             Ok(self.finish_open(inode, &reply, flags, owner))
@@ -114,8 +124,9 @@ impl FuseKernel {
     /// Creates and opens a file, as with `O_CREAT | O_EXCL`.
     pub(crate) fn create(&self, name: &str, owner: u64) -> Result<OpenFile<'_>, c_int> {
         let flags = libc::O_RDWR | libc::O_CREAT | libc::O_EXCL;
-        self.change_directory(|is_forced| {
-            self.resolve_locked(name, is_forced)?.map_or(Ok(()), |_| Err(libc::EEXIST))?;
+        self.change_directory(|_| {
+            // `fuse_dentry_revalidate` does not trust a name that must be new, nor the target of a rename.
+            self.resolve_locked(name, true)?.map_or(Ok(()), |_| Err(libc::EEXIST))?;
             let arguments = Arguments::default().words(&[flags as u32, FILE_MODE, 0, 0]).name(name);
             let reply = self.connection.call(Opcode::Create, ROOT, arguments)?;
             let entry = Entry::from_reply(&reply);
@@ -128,13 +139,19 @@ impl FuseKernel {
     pub(crate) fn rename(&self, from: &str, to: &str) -> Result<(), c_int> {
         self.change_directory(|is_forced| {
             let source = self.resolve_locked(from, is_forced)?.ok_or(libc::ENOENT)?;
-            let target = self.resolve_locked(to, is_forced)?;
-            self.connection.call(Opcode::Rename, ROOT, Arguments::default().longs(&[ROOT]).name(from).name(to))?;
+            let target = self.resolve_locked(to, true)?;
+            // `vfs_rename` takes two names of one inode for hard links, even if one is stale.
+            if target.as_ref().is_some_and(|target| target.node == source.node) {
+                return Ok(());
+            }
+            self.call_on_names(Opcode::Rename, Arguments::default().longs(&[ROOT]).name(from).name(to), &[from, to])?;
             self.caches.with(|caches| {
                 // The dentry moves with its lifetime.
                 let expires = caches.names.remove(from).map_or(Duration::ZERO, |name| name.expires);
                 caches.names.insert(to.to_owned(), Name { node: source.node, expires });
-                target.iter().chain([&source]).for_each(|inode| caches.inode(inode.node).expires = Duration::ZERO);
+                // `fuse_update_ctime` leaves the size valid, also after an unlink.
+                caches.inode(source.node).invalidate(AttributeGroup::Times);
+                target.iter().for_each(|inode| caches.touch(inode.node).invalidate(AttributeGroup::Times));
             });
             Ok(())
         })
@@ -143,9 +160,9 @@ impl FuseKernel {
     pub(crate) fn unlink(&self, name: &str) -> Result<(), c_int> {
         self.change_directory(|is_forced| {
             let inode = self.resolve_locked(name, is_forced)?.ok_or(libc::ENOENT)?;
-            self.connection.call(Opcode::Unlink, ROOT, Arguments::default().name(name))?;
+            self.call_on_names(Opcode::Unlink, Arguments::default().name(name), &[name])?;
             self.caches.with(|caches| {
-                caches.touch(inode.node).expires = Duration::ZERO;
+                caches.touch(inode.node).invalidate(AttributeGroup::Times);
                 caches.names.remove(name);
             });
             Ok(())
