@@ -1,9 +1,12 @@
 //! A model of the FUSE client in Linux, for one directory of regular files.
 //!
 //! Programs call it instead of system calls, and the daemon reads and writes it instead of `/dev/fuse`. It caches
-//! names, attributes and pages, and holds the locks for which invalidations wait.
+//! names, attributes and pages, and holds the locks for which invalidations wait. The test in `conformance` compares
+//! its caches with those of the running kernel.
 
 mod cache;
+#[cfg(test)]
+mod conformance;
 mod connection;
 mod files;
 mod monitor;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 pub(super) const ROOT: u64 = 1;
 pub(super) const REPLY_HEADER: usize = 16;
-const REQUEST_HEADER: usize = 40;
+pub(super) const REQUEST_HEADER: usize = 40;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Opcode {
@@ -43,7 +43,7 @@ pub(super) const SET_HANDLE: u32 = 1 << 6;
 
 /// The arguments of a request.
 #[derive(Debug, Default)]
-pub(super) struct Arguments(Vec<u8>);
+pub(super) struct Arguments(pub(super) Vec<u8>);
 
 impl Arguments {
     pub(super) fn words(mut self, words: &[u32]) -> Self {
