@@ -193,7 +193,7 @@ impl Balance {
         for (planned_move, succeeded) in running.columns.take_ended(ctx)? {
             running.counts.add(&planned_move, succeeded);
         }
-        if running.paused || running.outcome.is_some() || !ctx.may_delete() {
+        if !running.can_advance(ctx) {
             return Ok(());
         }
         match &mut running.phase {
@@ -214,11 +214,9 @@ impl Balance {
     }
 
     /// Returns whether the balance is planning, and can thus continue without waiting.
-    pub(super) fn is_busy(&self) -> bool {
-        self.running.as_ref().is_some_and(|running| {
-            let is_planning = matches!(running.phase, BalancePhase::Planning(_));
-            is_planning && !running.paused && running.outcome.is_none()
-        })
+    pub(super) fn is_busy(&self, ctx: &LeaderContext) -> bool {
+        let is_planning = |running: &RunningBalance| matches!(running.phase, BalancePhase::Planning(_));
+        self.running.as_ref().is_some_and(|running| is_planning(running) && running.can_advance(ctx))
     }
 }
 
@@ -239,6 +237,10 @@ impl RunningBalance {
             columns: ColumnMoves::default(),
             outcome: None,
         }
+    }
+
+    fn can_advance(&self, ctx: &LeaderContext) -> bool {
+        !self.paused && self.outcome.is_none() && ctx.may_delete()
     }
 
     fn progress(&self) -> JobProgress {
@@ -269,7 +271,6 @@ impl RunningBalance {
     fn handle_plan(&mut self, ctx: &LeaderContext, batch: MoveBatch) {
         let MoveBatch { plan, mut moves, later_bytes, positions, is_resumed } = batch;
         let bytes = later_bytes + moves.iter().map(|planned_move| planned_move.length.get()).sum::<u64>();
-        moves.retain(|planned_move| !ctx.status.orders.is_copying(planned_move.block));
         self.positions = positions;
         self.participants = plan.volumes().map(|volume| volume.location.storage).collect();
         // Only a search from the beginning shows that nothing can move.
@@ -313,7 +314,11 @@ impl RunningBalance {
             });
             return;
         }
-        info!(job = %self.job, moves = moves.len(), bytes, "balance planned");
+        // If that leaves no move, the next poll plans again. Planning at once would spin until these copies end.
+        moves.retain(|planned_move| !ctx.status.orders.is_copying(planned_move.block));
+        if !moves.is_empty() {
+            info!(job = %self.job, moves = moves.len(), bytes, "balance planned");
+        }
         self.counts.total = self.counts.done + bytes;
         self.counts.completed_in_plan = 0;
         self.counts.failed_in_plan = 0;

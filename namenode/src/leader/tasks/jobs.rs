@@ -56,7 +56,7 @@ impl LeaderTask for JobRunner {
         self.balance.finish_moves(ctx, std::mem::take(&mut events.moved))?;
         self.balance.advance(ctx)?;
         let is_scanning = self.stripe_scrub.as_mut().map_or(Ok(false), |scrub| scrub.advance(ctx, events))?;
-        Ok(NextStep::now_if(self.balance.is_busy() || is_scanning))
+        Ok(NextStep::now_if(self.balance.is_busy(ctx) || is_scanning))
     }
 }
 
