@@ -56,6 +56,7 @@ use tokio::task::JoinHandle as Task;
 use tokio_util::sync::DropGuard;
 use tokio_util::task::TaskTracker;
 use tracing::{info, warn};
+use types::ClusterLevel;
 
 use crate::member::failure::FailureReporter;
 use crate::metrics::NamenodeMetrics;
@@ -119,8 +120,18 @@ pub struct Namenode {
 impl Namenode {
     /// Opens the stores in the configured directory, registers the metrics in `registry`, and serves at this member's
     /// address.
-    #[boxed]
     pub async fn start(config: NamenodeConfig, registry: &mut Registry) -> Result<Self, NamenodeStartError> {
+        // A new cluster has no older nodes to wait for.
+        Self::start_with_first_level(config, ClusterLevel::HIGHEST, registry).await
+    }
+
+    /// Like [`Self::start`], but a new cluster begins at `first_level`, as if its upgrade had not been finalized.
+    #[boxed]
+    pub async fn start_with_first_level(
+        config: NamenodeConfig,
+        first_level: ClusterLevel,
+        registry: &mut Registry,
+    ) -> Result<Self, NamenodeStartError> {
         config.check().map_err(NamenodeStartError::Config)?;
         let identity =
             member::identity::admit(&config.settings.member.dir, config.cluster, config.settings.member.node)?;
@@ -143,7 +154,7 @@ impl Namenode {
             // caches a block per thread, and would reuse the block of another member's log opened on the same thread.
             std::thread::Builder::new().name("opening".to_owned()).spawn(move || {
                 // The caller may have been cancelled.
-                let _ = sender.send(start::open(config, identity, metrics, lifetime, &failures, &runtime));
+                let _ = sender.send(start::open(config, identity, first_level, metrics, lifetime, &failures, &runtime));
             })?;
             receiver
         };

@@ -8,6 +8,7 @@ use namespace::view::ViewError;
 use tls::RpcConnector;
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::watch;
+use types::ClusterLevel;
 
 use crate::active_settings::ActiveSettings;
 use crate::audit::AuditLog;
@@ -74,6 +75,7 @@ pub(crate) type StartedNamenode = (Arc<ServiceContext>, NamenodeThreads, raft::N
 pub(crate) fn open(
     config: NamenodeConfig,
     identity: DirectoryIdentity,
+    first_level: ClusterLevel,
     metrics: Arc<NamenodeMetrics>,
     lifetime: ServiceLifetime,
     failures: &FailureReporter,
@@ -144,8 +146,8 @@ pub(crate) fn open(
     let log = raft::open_log(&member_dir)?;
     // The log and the state must exist before the directory is marked as `begun`, which must precede the first vote.
     identity::begin(&settings.member.dir, &identity)?;
-    let raft =
-        RaftThreads::start(&member_dir, log, raft_member_config(&member, &identity), dependencies, observer, failures)?;
+    let raft_config = raft_member_config(&member, &identity, first_level);
+    let raft = RaftThreads::start(&member_dir, log, raft_config, dependencies, observer, failures)?;
 
     locks.connect(raft.handle());
     let lock_thread = {
@@ -268,13 +270,18 @@ fn open_member(
     })
 }
 
-fn raft_member_config(member: &MemberContext, identity: &DirectoryIdentity) -> RaftMemberConfig {
+fn raft_member_config(
+    member: &MemberContext,
+    identity: &DirectoryIdentity,
+    first_level: ClusterLevel,
+) -> RaftMemberConfig {
     let config = &member.config;
     let settings = &member.config.settings;
     RaftMemberConfig {
         cluster: config.cluster,
         node: settings.member.node,
         founders: identity.founders(config.namenodes.len()),
+        first_level,
         tick: settings.log.tick,
         flush_interval: settings.log.flush_interval,
         flush_log: settings.log.flush_log.get(),

@@ -133,6 +133,8 @@ pub(crate) struct RaftMemberConfig {
     pub(crate) node: u64,
     /// The initial group of the cluster.
     pub(crate) founders: Group,
+    /// The level at which a new cluster is formatted.
+    pub(crate) first_level: ClusterLevel,
     pub(crate) tick: Duration,
     pub(crate) flush_interval: Duration,
     pub(crate) flush_log: u64,

@@ -58,6 +58,7 @@ pub(super) struct RaftDriver {
     channels: DriverChannels,
     progress: Arc<RaftProgress>,
     cluster: ClusterId,
+    first_level: ClusterLevel,
     clock: BootClock,
     next_address_check: Duration,
     /// The applied index that the core was last given.
@@ -107,6 +108,7 @@ impl RaftDriver {
             channels,
             progress,
             cluster,
+            first_level: config.first_level,
             clock,
             next_address_check: ADDRESS_CHECK_INTERVAL,
             applied: 0,
@@ -240,9 +242,8 @@ impl RaftDriver {
         let cluster = self.cluster;
         // The user of this process owns the root directory, so that the cluster is usable without uid 0.
         let owner = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
-        // A new cluster has no older nodes to wait for.
         let commands: Vec<Command> =
-            vec![Format { cluster, owner: Some(owner) }.into(), SetLevel { level: ClusterLevel::HIGHEST }.into()];
+            vec![Format { cluster, owner: Some(owner) }.into(), SetLevel { level: self.first_level }.into()];
         let time = self.channels.wall_clock.now();
         let requests = commands.into_iter().map(|command| Request {
             time,

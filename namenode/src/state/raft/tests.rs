@@ -68,6 +68,7 @@ impl RaftFixture {
             cluster: ClusterId::from_bytes([1; 16]),
             node: 1,
             founders: Group::of(&voters),
+            first_level: ClusterLevel::HIGHEST,
             tick: Duration::from_millis(5),
             flush_interval: Duration::from_millis(50),
             flush_log: u64::MAX,
