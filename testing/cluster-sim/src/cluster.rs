@@ -23,7 +23,7 @@ impl Cluster {
     /// Formats the disks below `root`. It starts no process.
     pub(crate) fn format(world: &'static World, root: &Path) -> Result<Self> {
         let disk_path = |host: &Host| root.join(host.name()).join("disk");
-        let server = |role, host: Host| Ok(Machine::new(world, role, host, Some(host.attach(&disk_path(&host))?)));
+        let server = |role, host: Host| Ok(Machine::new(world, role, host, Some(host.attach(&disk_path(&host), 1 << 40)?)));
         let datanodes: Vec<_> =
             (1..=world.plan.cluster.datanodes).map(|number| Host::new(&format!("dn{number}"))).collect();
         world.namenodes.iter().chain(&datanodes).try_for_each(|host| fs::create_dir_all(disk_path(host)))?;

@@ -10,7 +10,6 @@ use nonpoison::{Condvar, Mutex, MutexGuard};
 use crate::kernel::{DIRECTOR, ExitStatus, Kernel};
 use crate::random::Random;
 use crate::scheduler::{ThreadId, WaitKey};
-use crate::unscheduled;
 
 /// One simulation. It is never freed, because the threads of killed processes stay blocked in it.
 #[derive(Debug)]
@@ -70,6 +69,7 @@ impl SimulatedThread {
     pub(crate) fn begin(self, random: Random) {
         RANDOM.set(Some(random));
         self.await_turn();
+        self.world.kernel.lock().unscheduled.add_simulated(real_thread_id());
         CURRENT.set(Some(self));
     }
 
@@ -80,6 +80,11 @@ impl SimulatedThread {
         }
         *is_held = false;
     }
+}
+
+fn real_thread_id() -> libc::pid_t {
+    // SAFETY: `gettid` has no preconditions.
+    unsafe { libc::gettid() }
 }
 
 /// Fills `bytes` from the stream of the calling thread. Returns false if the thread is not simulated.
@@ -145,6 +150,7 @@ impl SystemCall {
         let thread = self.running;
         self.handles.retain(|_, other| *other != thread);
         self.scheduler.end_thread(thread);
+        self.unscheduled.remove_simulated(real_thread_id());
         self.hand_over();
         std::mem::forget(self);
     }
@@ -164,9 +170,7 @@ impl SystemCall {
 
     /// Passes the processor to the next thread. Returns false if that is the caller.
     fn hand_over(&mut self) -> bool {
-        if std::mem::take(&mut self.may_have_unscheduled_work) {
-            unscheduled::await_idle();
-        }
+        self.unscheduled.run_jobs();
         let caller = self.running;
         let next = self.next_thread();
         if next == Some(caller) {

@@ -6,7 +6,6 @@ use std::time::Duration;
 use crate::durable_tree::DurableTree;
 use crate::random::Random;
 
-pub(crate) const CAPACITY: u64 = 1 << 40;
 /// The mean duration of a sync on a healthy disk.
 const SYNC_TIME: Duration = Duration::from_millis(1);
 
@@ -37,6 +36,7 @@ pub(crate) enum Access {
 #[derive(Debug)]
 pub(crate) struct DiskState {
     pub(crate) host: usize,
+    pub(crate) capacity: u64,
     pub(crate) tree: DurableTree,
     pub(crate) faults: DiskFaults,
     pub(crate) random: Random,

@@ -33,6 +33,8 @@ struct Node {
     image: Image,
     /// The number of the sync that produced `image`.
     version: u64,
+    /// The offsets of the byte strings that have been searched for in `image`.
+    matches: BTreeMap<Vec<u8>, Vec<usize>>,
 }
 
 /// The state of a file or directory at the start of a sync, which is all that the sync promises.
@@ -72,7 +74,12 @@ impl DurableTree {
     fn track(&mut self, path: &Path) -> io::Result<Inode> {
         let inode = fs::metadata(path)?.ino();
         if let std::collections::btree_map::Entry::Vacant(entry) = self.nodes.entry(inode) {
-            entry.insert(Node { handle: File::open(path)?, image: Image::default(), version: 0 });
+            entry.insert(Node {
+                handle: File::open(path)?,
+                image: Image::default(),
+                version: 0,
+                matches: BTreeMap::new(),
+            });
         }
         Ok(inode)
     }
@@ -110,7 +117,7 @@ impl DurableTree {
             PendingSync::File { inode, image, version } => {
                 let node = self.nodes.get_mut(&inode).expect("a synced file is tracked");
                 if version > node.version {
-                    (node.image, node.version) = (image, version);
+                    (node.image, node.version, node.matches) = (image, version, BTreeMap::new());
                 }
             }
             PendingSync::Directory { inode, entries } => {
@@ -167,6 +174,26 @@ impl DurableTree {
         });
         let paths = entries.filter_map(|(directory, name)| Some(self.path_of(directory)?.join(name)));
         paths.filter(|other| other != path).collect()
+    }
+
+    /// Returns the files with a durable entry that have `bytes` at the same offset now and in their durable content.
+    pub(crate) fn find(&mut self, bytes: &[u8]) -> Vec<PathBuf> {
+        let linked: BTreeSet<_> = self.entries.values().flat_map(BTreeMap::values).copied().collect();
+        let mut holders = Vec::new();
+        for inode in linked {
+            let Node { handle, image, matches, .. } = self.nodes.get_mut(&inode).expect("an entry is tracked");
+            let offsets = matches
+                .entry(bytes.to_vec())
+                .or_insert_with(|| memchr::memmem::find_iter(&image.bytes, bytes).collect());
+            let is_present = |&offset: &usize| {
+                let mut present = vec![0; bytes.len()];
+                handle.read_exact_at(&mut present, offset as u64).is_ok() && present == bytes
+            };
+            if offsets.iter().any(is_present) {
+                holders.extend(self.path_of(inode));
+            }
+        }
+        holders
     }
 
     /// Replaces the tree by what survives a power cut.

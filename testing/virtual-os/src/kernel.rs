@@ -1,7 +1,7 @@
 //! The state of all simulated machines. Only the running thread touches it.
 
 use std::collections::BTreeMap;
-use std::ffi::c_int;
+use std::ffi::{CStr, c_int};
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use crate::disk::DiskState;
 use crate::network::{Network, NetworkSettings};
 use crate::random::{Random, mix};
 use crate::scheduler::{ProcessId, Scheduler, SchedulerSettings, ThreadId, WaitKey};
+use crate::unscheduled::UnscheduledThreads;
 
 /// The process that runs the function of the simulation. It takes precedence, so that it can inject a fault at the very
 /// point where another thread wakes it.
@@ -33,6 +34,8 @@ pub(crate) struct HostState {
     pub(crate) boots: u32,
     /// The error of the wall clock, in seconds.
     pub(crate) clock_error: i64,
+    /// The time that the monotonic clock has not counted.
+    pub(crate) suspended: Duration,
 }
 
 #[derive(Debug)]
@@ -54,10 +57,11 @@ pub(crate) struct Kernel {
     pub(crate) devices: Vec<Arc<dyn Device>>,
     /// The handles of the threads that have not returned.
     pub(crate) handles: BTreeMap<libc::pthread_t, ThreadId>,
-    /// Whether RocksDB has opened a file since the last switch. Opening a database can start a compaction.
-    pub(crate) may_have_unscheduled_work: bool,
+    pub(crate) unscheduled: UnscheduledThreads,
     pub(crate) running: ThreadId,
     pub(crate) switches: u64,
+    /// The number of times that the running thread has read a clock in its turn.
+    pub(crate) clock_reads: u32,
     pub(crate) digest: u64,
 }
 
@@ -74,9 +78,10 @@ impl Kernel {
             disks: Vec::new(),
             devices: Vec::new(),
             handles: BTreeMap::new(),
-            may_have_unscheduled_work: false,
+            unscheduled: UnscheduledThreads::default(),
             running: ThreadId(0),
             switches: 0,
+            clock_reads: 0,
             digest: 0,
         };
         let host = kernel.add_host("director");
@@ -88,15 +93,25 @@ impl Kernel {
 
     pub(crate) fn add_host(&mut self, name: &str) -> usize {
         let address = Ipv4Addr::from_bits(Ipv4Addr::new(10, 0, 0, 1).to_bits() + self.hosts.len() as u32);
-        self.hosts.push(HostState { name: name.to_owned(), address, boots: 0, clock_error: 0 });
+        self.hosts.push(HostState {
+            name: name.to_owned(),
+            address,
+            boots: 0,
+            clock_error: 0,
+            suspended: Duration::ZERO,
+        });
         self.hosts.len() - 1
     }
 
     pub(crate) fn add_process(&mut self, host: usize) -> ProcessId {
-        let number = self.processes.iter().filter(|process| process.host == host).count();
+        let number = self.processes_of(host).len();
         let random = Random::new(self.seed, &format!("process {number} of {}", self.hosts[host].name));
         self.processes.push(ProcessState { host, random, exit: None });
         ProcessId(self.processes.len() - 1)
+    }
+
+    pub(crate) fn processes_of(&self, host: usize) -> Vec<ProcessId> {
+        (0..self.processes.len()).filter(|&index| self.processes[index].host == host).map(ProcessId).collect()
     }
 
     pub(crate) fn process(&self) -> ProcessId {
@@ -112,6 +127,15 @@ impl Kernel {
         &self.hosts[self.host_index()]
     }
 
+    pub(crate) fn running_thread_name(&self) -> String {
+        let mut name = [0u8; 16];
+        if let Some((&handle, _)) = self.handles.iter().find(|(_, thread)| **thread == self.running) {
+            // SAFETY: the thread has not returned, and the length is that of the buffer.
+            unsafe { libc::pthread_getname_np(handle, name.as_mut_ptr().cast(), name.len()) };
+        }
+        CStr::from_bytes_until_nul(&name).unwrap_or_default().to_string_lossy().into_owned()
+    }
+
     /// Returns the index of the disk that holds `path`.
     pub(crate) fn disk_of(&self, path: &Path) -> Option<usize> {
         self.disks.iter().position(|disk| path.starts_with(disk.tree.root()))
@@ -123,6 +147,7 @@ impl Kernel {
 
     /// Chooses the next thread, and jumps to the time at which it can run. Returns `None` if all wait for ever.
     pub(crate) fn next_thread(&mut self) -> Option<ThreadId> {
+        self.clock_reads = 0;
         self.scheduler.step();
         loop {
             self.network.advance_to(self.scheduler.now());

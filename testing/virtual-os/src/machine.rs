@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
+use crate::calls;
 use crate::context::SystemCall;
 use crate::descriptors::Object;
 use crate::device::Device;
@@ -15,7 +16,6 @@ use crate::durable_tree::DurableTree;
 use crate::kernel::ExitStatus;
 use crate::random::Random;
 use crate::scheduler::{ProcessId, WaitKey};
-use crate::{calls, unscheduled};
 
 /// A machine with an address, a wall clock, processes and disks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,12 +57,12 @@ impl Host {
         Process(process)
     }
 
-    /// Adds a disk. Whatever the directory holds is durable.
-    pub fn attach(self, directory: &Path) -> io::Result<Disk> {
+    /// Adds a disk that reports `capacity` free bytes until it is full. Whatever the directory holds is durable.
+    pub fn attach(self, directory: &Path, capacity: u64) -> io::Result<Disk> {
         let mut call = SystemCall::require();
         let random = Random::new(call.seed, &format!("disk {}", call.disks.len()));
         let tree = DurableTree::new(directory)?;
-        call.disks.push(DiskState { host: self.0, tree, faults: DiskFaults::default(), random });
+        call.disks.push(DiskState { host: self.0, capacity, tree, faults: DiskFaults::default(), random });
         Ok(Disk(call.disks.len() - 1))
     }
 
@@ -72,14 +72,25 @@ impl Host {
         let address = call.hosts[self.0].address;
         call.hosts[self.0].boots += 1;
         call.network.power_off(address);
-        for index in 0..call.processes.len() {
-            if call.processes[index].host == self.0 {
-                call.end_process(ProcessId(index), ExitStatus::Killed);
-            }
+        for process in call.processes_of(self.0) {
+            call.end_process(process, ExitStatus::Killed);
         }
-        unscheduled::await_idle();
         let mut disks = call.disks.iter_mut().filter(|disk| disk.host == self.0);
         disks.try_for_each(|disk| disk.tree.cut_power(&mut disk.random.fork()))
+    }
+
+    /// Stops the present processes for `time`, and returns afterwards. Their monotonic clock and their timeouts stand
+    /// still, unlike the boot clock and the wall clock. It does not cut the host's links.
+    pub fn suspend(self, time: Duration) {
+        let mut call = SystemCall::require();
+        let processes = call.processes_of(self.0);
+        for &process in &processes {
+            call.scheduler.pause(process);
+            call.scheduler.postpone(process, time);
+        }
+        call.sleep(time);
+        call.hosts[self.0].suspended += time;
+        processes.into_iter().for_each(|process| call.scheduler.resume(process));
     }
 
     pub fn power_on(self) {
@@ -126,6 +137,7 @@ impl Process {
         SystemCall::require().scheduler.pause(self.0);
     }
 
+    /// Continues the process, once it has been called as often as [`Process::pause`].
     pub fn resume(self) {
         SystemCall::require().scheduler.resume(self.0);
     }
@@ -143,9 +155,7 @@ impl Disk {
 
     /// Renames the directory. RocksDB opens no path twice in one real process, not even after a simulated kill.
     pub fn move_to(self, directory: &Path) -> io::Result<()> {
-        let mut call = SystemCall::require();
-        unscheduled::await_idle();
-        call.disks[self.0].tree.rename_root(directory)
+        SystemCall::require().disks[self.0].tree.rename_root(directory)
     }
 
     /// Changes files without switching threads, and regardless of the disk's faults. The changes are not synced.
@@ -162,6 +172,11 @@ impl Disk {
         format(disk.tree.root())?;
         (disk.tree, disk.faults) = (DurableTree::new(disk.tree.root())?, DiskFaults::default());
         Ok(())
+    }
+
+    /// Returns the files that have `bytes` at present, and would keep them through a power cut.
+    pub fn find_durable(self, bytes: &[u8]) -> Vec<PathBuf> {
+        SystemCall::require().disks[self.0].tree.find(bytes)
     }
 
     pub fn change_faults(self, change: impl FnOnce(&mut DiskFaults)) {

@@ -1,6 +1,5 @@
 //! Runs a simulation, and watches it from outside.
 
-use std::ffi::CStr;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 use std::{fmt, io};
@@ -87,18 +86,9 @@ pub fn run<T: Send + 'static>(settings: Settings, director: impl FnOnce() -> T +
         if kernel.switches != last_change.0 {
             last_change = (kernel.switches, Instant::now());
         } else if last_change.1.elapsed() > STUCK_AFTER {
-            return Err(Halt::Stuck { host: kernel.host().name.clone(), thread: running_thread_name(&kernel) });
+            return Err(Halt::Stuck { host: kernel.host().name.clone(), thread: kernel.running_thread_name() });
         }
     }
-}
-
-fn running_thread_name(kernel: &Kernel) -> String {
-    let mut name = [0u8; 16];
-    if let Some((&handle, _)) = kernel.handles.iter().find(|(_, thread)| **thread == kernel.running) {
-        // SAFETY: the thread has not returned, and the length is that of the buffer.
-        unsafe { libc::pthread_getname_np(handle, name.as_mut_ptr().cast(), name.len()) };
-    }
-    CStr::from_bytes_until_nul(&name).unwrap_or_default().to_string_lossy().into_owned()
 }
 
 /// Returns the time since the start of the simulation.
@@ -135,5 +125,9 @@ pub fn pin_to_core(index: usize) -> io::Result<()> {
         libc::CPU_SET(allowed[index % allowed.len()], &mut cores);
         libc::sched_setaffinity(0, size_of_val(&cores), &raw const cores)
     };
+    // Under this policy a woken thread waits until its waker sleeps, which saves two more switches.
+    // SAFETY: the parameters are valid for the call.
+    let result =
+        result | unsafe { libc::sched_setscheduler(0, libc::SCHED_BATCH, &libc::sched_param { sched_priority: 0 }) };
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }

@@ -1,5 +1,6 @@
 //! Decides which thread runs next, and keeps the virtual time.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -63,8 +64,15 @@ pub(crate) struct Scheduler {
     /// The waiters of each key, in the order of their arrival.
     waiters: BTreeMap<WaitKey, Vec<ThreadId>>,
     deadlines: BTreeSet<(Duration, ThreadId)>,
-    /// The paused processes, each with the threads that will be runnable when it resumes.
-    paused: BTreeMap<ProcessId, Vec<ThreadId>>,
+    paused: BTreeMap<ProcessId, Pause>,
+}
+
+#[derive(Debug, Default)]
+struct Pause {
+    /// The number of calls to `pause` that no `resume` has answered.
+    count: u32,
+    /// The threads that will be runnable when the process resumes.
+    threads: Vec<ThreadId>,
 }
 
 impl Scheduler {
@@ -97,7 +105,8 @@ impl Scheduler {
     }
 
     fn enqueue(&mut self, thread: ThreadId) {
-        self.paused.get_mut(&self.threads[thread.0].process).unwrap_or(&mut self.runnable).push(thread);
+        let pause = self.paused.get_mut(&self.threads[thread.0].process);
+        pause.map_or(&mut self.runnable, |pause| &mut pause.threads).push(thread);
     }
 
     /// Lets the running thread wait. The caller must then switch threads.
@@ -171,11 +180,29 @@ impl Scheduler {
 
     pub(crate) fn pause(&mut self, process: ProcessId) {
         let held = self.runnable.extract_if(.., |thread| self.threads[thread.0].process == process);
-        self.paused.entry(process).or_default().extend(held);
+        let pause = self.paused.entry(process).or_default();
+        pause.count += 1;
+        pause.threads.extend(held);
+    }
+
+    /// Moves the deadlines of all threads of a process.
+    pub(crate) fn postpone(&mut self, process: ProcessId, delay: Duration) {
+        for (index, thread) in self.threads.iter_mut().enumerate().filter(|(_, thread)| thread.process == process) {
+            if let State::Waiting { deadline: Some(deadline), .. } = &mut thread.state {
+                self.deadlines.remove(&(*deadline, ThreadId(index)));
+                *deadline = deadline.saturating_add(delay);
+                self.deadlines.insert((*deadline, ThreadId(index)));
+            }
+        }
     }
 
     pub(crate) fn resume(&mut self, process: ProcessId) {
-        self.runnable.extend(self.paused.remove(&process).into_iter().flatten());
+        // A process that has ended meanwhile is not listed.
+        let Entry::Occupied(mut pause) = self.paused.entry(process) else { return };
+        pause.get_mut().count -= 1;
+        if pause.get().count == 0 {
+            self.runnable.extend(pause.remove().threads);
+        }
     }
 
     pub(crate) fn step(&mut self) {

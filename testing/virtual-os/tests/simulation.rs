@@ -137,6 +137,24 @@ fn paused_and_killed_processes_do_not_run() {
 }
 
 #[test]
+fn suspension_stops_timeouts_but_not_the_wall_clock() {
+    let seconds = simulate(1, || {
+        let (host, (sender, receiver)) = (Host::new("host"), mpsc::channel());
+        host.spawn(move || {
+            let (monotonic, wall) = (Instant::now(), SystemTime::now());
+            for _ in 0..2 {
+                thread::park_timeout(2 * SECOND);
+                sender.send([monotonic.elapsed(), wall.elapsed().expect("it is later")]).expect("the director waits");
+            }
+        });
+        thread::sleep(SECOND);
+        host.suspend(HOUR);
+        [(); 2].map(|()| receiver.recv().expect("the process runs").map(|time| time.as_secs()))
+    });
+    assert_eq!(seconds, [[2, 3602], [4, 3604]]);
+}
+
+#[test]
 fn abort_ends_only_its_process() {
     let status = simulate(1, || {
         let process = Host::new("host").spawn(|| std::process::abort());
@@ -202,7 +220,7 @@ fn crash_outcomes<T: Ord + Send + 'static>(program: fn(&Path), inspect: fn(&Path
         fs::create_dir(&root).expect("created");
         simulate(seed, move || {
             let host = Host::new("host");
-            host.attach(&root).expect("attached");
+            host.attach(&root, 1 << 30).expect("attached");
             program(&root);
             host.power_off().expect("the tree is rebuilt");
             inspect(&root)
@@ -270,4 +288,20 @@ fn renames_are_atomic() {
         .into_iter()
         .flat_map(|names| ["new", "old"].map(|text| (names, text.to_owned())));
     assert_eq!(outcomes, expected.collect());
+}
+
+#[test]
+fn bytes_are_found_only_while_durable_and_present() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let root = directory.path().canonicalize().expect("it exists");
+    let counts = simulate(1, move || {
+        let (disk, file) = (Host::new("host").attach(&root, 1 << 30).expect("attached"), root.join("file"));
+        let write = |bytes: &[u8]| fs::write(&file, bytes).expect("written");
+        let steps: [&dyn Fn(); 4] = [&|| write(b"some bytes"), &|| sync(&file), &|| sync(&root), &|| write(b"others")];
+        steps.map(|step| {
+            step();
+            disk.find_durable(b"bytes").len()
+        })
+    });
+    assert_eq!(counts, [0, 0, 1, 0]);
 }

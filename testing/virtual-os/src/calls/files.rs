@@ -10,7 +10,7 @@ use std::path::Path;
 use super::to_c;
 use crate::context::SystemCall;
 use crate::descriptors::{FIRST_VIRTUAL, Object};
-use crate::disk::{Access, CAPACITY};
+use crate::disk::Access;
 use crate::durable_tree::descriptor_path;
 use crate::kernel::HostState;
 use crate::random::Random;
@@ -65,9 +65,6 @@ unsafe extern "C" fn __wrap_open(name: *const c_char, flags: c_int, mode: c_int)
     if extension.is_some_and(|extension| RAFT_LOG_EXTENSIONS.contains(&extension)) {
         unsafe { __wrap_open64(name, flags, mode) }
     } else {
-        if let Some(mut call) = SystemCall::enter() {
-            call.may_have_unscheduled_work = true;
-        }
         unsafe { __real_open(name, flags, mode) }
     }
 }
@@ -159,7 +156,7 @@ unsafe extern "C" fn __wrap_statvfs(path: *const c_char, statistics: *mut libc::
     {
         let statistics = unsafe { &mut *statistics };
         statistics.f_frsize = BLOCK_SIZE;
-        statistics.f_blocks = CAPACITY / BLOCK_SIZE;
+        statistics.f_blocks = call.disks[disk].capacity / BLOCK_SIZE;
         statistics.f_bavail = if call.disks[disk].faults.is_full { 0 } else { statistics.f_blocks };
         statistics.f_files = 0;
     }

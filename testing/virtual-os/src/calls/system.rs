@@ -11,6 +11,8 @@ pub(super) const MONOTONIC_ORIGIN: Duration = Duration::from_secs(1_000_000);
 const WALL_ORIGIN: i64 = 1_893_456_000;
 /// One core, so that the sizes of thread pools depend neither on the real machine nor on its limits.
 const CORES: u8 = 0b1;
+/// A thread that reads the clock this often in one turn is in a busy loop, which would waste a core of a real machine.
+const MAX_CLOCK_READS: u32 = 1_000_000;
 
 unsafe extern "C" {
     fn __real_clock_gettime(clock: libc::clockid_t, time: *mut libc::timespec) -> c_int;
@@ -30,12 +32,20 @@ pub(super) fn to_duration(time: &libc::timespec) -> Duration {
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn __wrap_clock_gettime(clock: libc::clockid_t, time: *mut libc::timespec) -> c_int {
-    let Some(call) = SystemCall::enter() else { return unsafe { __real_clock_gettime(clock, time) } };
-    let origin = match clock {
-        libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE => WALL_ORIGIN + call.host().clock_error,
-        _ => MONOTONIC_ORIGIN.as_secs().cast_signed(),
+    let Some(mut call) = SystemCall::enter() else { return unsafe { __real_clock_gettime(clock, time) } };
+    call.clock_reads += 1;
+    assert!(
+        call.clock_reads < MAX_CLOCK_READS,
+        "the thread {} of {} spins",
+        call.running_thread_name(),
+        call.host().name
+    );
+    let (host, now) = (call.host(), call.scheduler.now());
+    let (origin, now) = match clock {
+        libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE => (WALL_ORIGIN + host.clock_error, now),
+        libc::CLOCK_BOOTTIME => (MONOTONIC_ORIGIN.as_secs().cast_signed(), now),
+        _ => (MONOTONIC_ORIGIN.as_secs().cast_signed(), now - host.suspended),
     };
-    let now = call.scheduler.now();
     unsafe {
         time.write(libc::timespec { tv_sec: origin + now.as_secs().cast_signed(), tv_nsec: now.subsec_nanos().into() })
     };

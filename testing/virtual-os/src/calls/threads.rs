@@ -12,7 +12,6 @@ use crate::context::{SimulatedThread, SystemCall, fill_random};
 use crate::kernel::ExitStatus;
 use crate::random::Random;
 use crate::scheduler::{ProcessId, WaitKey};
-use crate::unscheduled;
 
 /// The number of yields after which a thread is taken to spin for another one. Channels yield a few times before they
 /// wait, and RocksDB yields to its own threads; neither needs a switch.
@@ -118,16 +117,27 @@ unsafe extern "C" fn __wrap_pthread_join(handle: libc::pthread_t, result: *mut *
     unsafe { __real_pthread_join(handle, result) }
 }
 
-/// Only RocksDB waits like this, for a flush. The wait also covers the compaction that follows, which would otherwise end at
-/// a different virtual time in each run. To the caller it is a spurious wake-up.
+/// `std::condition_variable::notify_one`, which signals the `pthread_cond_t` that the object consists of. With one caller at
+/// a time, RocksDB uses it only to wake its thread pools, which last as long as the process.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn __wrap__ZNSt18condition_variable10notify_oneEv(condition: *mut libc::pthread_cond_t) {
+    match SystemCall::enter() {
+        Some(mut call) => unsafe { call.unscheduled.announce_job(condition) },
+        None => _ = unsafe { libc::pthread_cond_signal(condition) },
+    }
+}
+
+/// Only RocksDB waits like this, for its jobs. To the caller it is a spurious wake-up.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn __wrap_pthread_cond_wait(
     condition: *mut libc::pthread_cond_t,
     mutex: *mut libc::pthread_mutex_t,
 ) -> c_int {
-    let Some(_call) = SystemCall::enter() else { return unsafe { __real_pthread_cond_wait(condition, mutex) } };
+    let Some(mut call) = SystemCall::enter().filter(|call| call.unscheduled.has_jobs()) else {
+        return unsafe { __real_pthread_cond_wait(condition, mutex) };
+    };
     unsafe { libc::pthread_mutex_unlock(mutex) };
-    unscheduled::await_idle();
+    call.unscheduled.run_jobs();
     unsafe { libc::pthread_mutex_lock(mutex) }
 }
 
@@ -191,7 +201,9 @@ unsafe fn futex(
             return Ok(woken as c_long);
         }
         libc::FUTEX_WAIT => timeout().map(|timeout| call.deadline_after(timeout)),
-        libc::FUTEX_WAIT_BITSET => timeout().map(|instant| instant.saturating_sub(MONOTONIC_ORIGIN)),
+        libc::FUTEX_WAIT_BITSET => {
+            timeout().map(|instant| instant.saturating_add(call.host().suspended).saturating_sub(MONOTONIC_ORIGIN))
+        }
         other => panic!("the futex operation {other} is not simulated"),
     };
     if unsafe { &*word }.load(Ordering::Relaxed) != value {
