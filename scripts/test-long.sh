@@ -21,6 +21,12 @@ search_operations() {
     done
 }
 
+# The optimized build, with no planted fault switched on.
+simulate_clusters() {
+    local program
+    program=$(testing/cluster-sim/planted/build.sh) && "$program" "$@"
+}
+
 # CI runs only the program of the newest release beside this version.
 test_release() {
     scripts/released.sh "$1" &&
@@ -56,7 +62,7 @@ step "simulation" cargo run "${sim[@]}" -- --seeds "$first_seed..$((first_seed +
 # A shorter run may miss a rare event.
 reach=()
 [ "$seconds" -lt 3600 ] || reach=(--require-reach)
-step "cluster simulation" testing/cluster-sim/run.sh --seeds "$first_seed..$((first_seed + seconds * 5 / 18))" "${reach[@]}"
+step "cluster simulation" simulate_clusters --seeds "$first_seed..$((first_seed + seconds * 5 / 18))" "${reach[@]}"
 step "cluster simulation, planted faults" testing/cluster-sim/planted/search.sh "$first_seed"
 step "linearizability" search "ASHLAR_LINEARIZABLE_SECONDS=$((seconds / 6))" cluster history_is_linearizable_under_leader_faults
 step "last copies" search "ASHLAR_LAST_COPIES_SECONDS=$((seconds / 6))" cluster every_chunk_on_a_returning_disk

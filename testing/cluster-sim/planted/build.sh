@@ -1,21 +1,20 @@
 #!/usr/bin/env bash
-# Builds the simulation with all patches of this directory, and prints its path. Each patch acts only if PLANTED has its name.
+# Builds an optimized simulation with all patches of this directory, and prints its path. Each patch acts only if PLANTED has its name.
+# Without that variable, a seed has the same trace as in run.sh, and takes half of the time.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 . scripts/env.sh
-. scripts/scratch.sh
 
-program=$CARGO_TARGET_DIR/tested/cluster-sim-planted
-create_scratch
-git ls-files -z --cached --others --exclude-standard | tar --create --null --files-from - --ignore-failed-read |
-    tar --extract --touch --directory "$work/source"
-enter_scratch
-for patch in testing/cluster-sim/planted/*.patch; do
-    # Inside another repository, git would skip the paths.
-    GIT_CEILING_DIRECTORIES=$work git apply "$patch"
-done
-# `--workspace --examples` selects the features of the tests.
-cargo build --quiet --locked --ignore-rust-version --workspace --bin cluster-sim --examples --config .cargo/tested.toml >&2
-mkdir -p "$(dirname "$program")"
-mv "$CARGO_TARGET_DIR/debug/cluster-sim" "$program"
-echo "$program"
+work=$CARGO_TARGET_DIR/planted
+mkdir -p "$work/source"
+tree=$(
+    export GIT_INDEX_FILE=$work/next-index
+    rm -f "$GIT_INDEX_FILE"
+    git read-tree HEAD && git add --all && git apply --cached testing/cluster-sim/planted/*.patch && git write-tree
+)
+# This writes only the files that differ from the last build, so cargo keeps the other crates.
+GIT_INDEX_FILE=$work/index git --work-tree "$work/source" read-tree --reset -u "$tree"
+cd "$work/source"
+CARGO_TARGET_DIR=$work/target cargo build --quiet --locked --ignore-rust-version --package cluster-sim --profile simulation \
+    --config .cargo/simulation.toml >&2
+echo "$work/target/simulation/cluster-sim"
