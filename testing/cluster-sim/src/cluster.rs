@@ -8,8 +8,12 @@ use anyhow::Result;
 use virtual_os::Host;
 
 use crate::machine::{Machine, Role, format_volume};
-use crate::plan::Target;
+use crate::plan::{Procedure, Target};
 use crate::world::{CLUSTER, World};
+
+const LARGE_DISK: u64 = 1 << 40;
+/// A capacity with room for a journal, of which the files of a run fill enough for the balancer to move them.
+const SMALL_DISK: u64 = 100 << 20;
 
 #[derive(Debug)]
 pub(crate) struct Cluster {
@@ -23,14 +27,19 @@ impl Cluster {
     /// Formats the disks below `root`. It starts no process.
     pub(crate) fn format(world: &'static World, root: &Path) -> Result<Self> {
         let disk_path = |host: &Host| root.join(host.name()).join("disk");
-        let server = |role, host: Host| Ok(Machine::new(world, role, host, Some(host.attach(&disk_path(&host), 1 << 40)?)));
+        let server = |role, host: Host| {
+            let is_small =
+                world.plan.follows(Procedure::Balance) && matches!(role, Role::Datanode(index) if index % 2 == 0);
+            let disk = host.attach(&disk_path(&host), if is_small { SMALL_DISK } else { LARGE_DISK })?;
+            Ok(Machine::new(world, role, host, Some(disk)))
+        };
         let datanodes: Vec<_> =
             (1..=world.plan.cluster.datanodes).map(|number| Host::new(&format!("dn{number}"))).collect();
         world.namenodes.iter().chain(&datanodes).try_for_each(|host| fs::create_dir_all(disk_path(host)))?;
         namenode::found(&world.namenodes.iter().map(disk_path).collect::<Vec<_>>(), CLUSTER)?;
         datanodes.iter().try_for_each(|host| format_volume(&disk_path(host), SystemTime::now()))?;
         let client = |index| Machine::new(world, Role::Client(index), Host::new(&format!("client{index}")), None);
-        Ok(Self {
+        let cluster = Self {
             world,
             namenodes: (0..)
                 .zip(&world.namenodes)
@@ -41,7 +50,11 @@ impl Cluster {
                 .map(|(index, host)| server(Role::Datanode(index), host))
                 .collect::<Result<_>>()?,
             clients: (0..world.plan.clients.len()).map(client).collect(),
-        })
+        };
+        world
+            .copies
+            .watch(cluster.datanodes.iter().filter_map(|machine| Some((machine.host, machine.disk?))).collect());
+        Ok(cluster)
     }
 
     pub(crate) fn servers(&self) -> impl Iterator<Item = &Machine> {

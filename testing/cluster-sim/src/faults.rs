@@ -1,19 +1,18 @@
 //! Injects the faults of a plan. Each has a thread of the director, which begins it, waits, and ends it.
 
-use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::thread::sleep;
-use std::time::{Duration, SystemTime};
-use std::{fs, io};
+use std::time::Duration;
 
 use nonpoison::Mutex;
 use tracing::{debug, trace};
 use virtual_os::{DiskFaults, Host, Random};
 
 use crate::cluster::Cluster;
-use crate::machine::{Ending, Machine, Role, format_volume};
+use crate::damage;
+use crate::machine::{Ending, Machine, Role};
 use crate::operator::Operator;
-use crate::plan::{Fault, FaultKind};
+use crate::plan::{Fault, FaultKind, Procedure};
 
 /// The timeout of a trigger. The fault then begins without it.
 const TRIGGER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -21,8 +20,6 @@ const TRIGGER_TIMEOUT: Duration = Duration::from_secs(10);
 const RECOVERY_TIME: Duration = Duration::from_secs(20);
 const NETWORK_DELAY: Duration = Duration::from_millis(150);
 const DISK_DELAY: Duration = Duration::from_millis(400);
-/// The directories of a volume that hold replicas.
-const REPLICA_DIRECTORIES: [&str; 3] = ["final", "containers", "writing"];
 
 #[derive(Debug)]
 pub(crate) struct Injector<'a> {
@@ -36,8 +33,16 @@ pub(crate) struct Injector<'a> {
 struct InjectorState {
     active: usize,
     calm_from: Duration,
-    /// The only datanode that may lose data: synced bytes are promised on two disks.
-    victim: Option<Host>,
+    loss: Option<Loss>,
+}
+
+/// The data that a run destroys. It has only one kind, because synced bytes are promised on two disks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Loss {
+    /// Anything on one datanode, any number of times.
+    Datanode(Host),
+    /// One copy of any chunk, once.
+    Chunks,
 }
 
 impl<'a> Injector<'a> {
@@ -89,14 +94,15 @@ impl<'a> Injector<'a> {
             FaultKind::PowerCut => hold(&[machine], Ending::PowerCut, time),
             FaultKind::Blackout => hold(&self.cluster.machines().collect::<Vec<_>>(), Ending::PowerCut, time),
             FaultKind::Pause => pause(machine, time),
-            FaultKind::Isolate => cut(others().flat_map(both_ways), time),
-            FaultKind::Deafen => cut(others().map(|other| (other, host)), time),
-            FaultKind::Mute => cut(others().map(|other| (host, other)), time),
+            FaultKind::Suspend => cut(others().flat_map(both_ways), || suspend(machine, time)),
+            FaultKind::Isolate => cut(others().flat_map(both_ways), || sleep(time)),
+            FaultKind::Deafen => cut(others().map(|other| (other, host)), || sleep(time)),
+            FaultKind::Mute => cut(others().map(|other| (host, other)), || sleep(time)),
             FaultKind::CutLink(other) => {
-                cut(self.cluster.resolve(other, None).iter().flat_map(|other| both_ways(other.host)), time)
+                cut(self.cluster.resolve(other, None).iter().flat_map(|other| both_ways(other.host)), || sleep(time))
             }
             FaultKind::CutFromNamenodes => {
-                cut(self.cluster.world.namenodes.iter().flat_map(|&other| both_ways(other)), time)
+                cut(self.cluster.world.namenodes.iter().flat_map(|&other| both_ways(other)), || sleep(time))
             }
             FaultKind::ResetConnections => host.reset_connections(),
             FaultKind::SlowNetwork => during(time, |is_on| host.set_network_delay(NETWORK_DELAY * u32::from(is_on))),
@@ -116,22 +122,45 @@ impl<'a> Injector<'a> {
             }
             FaultKind::FailedSync => disk_fault(machine, time, |faults, is_on| faults.failing_syncs = is_on.into()),
             FaultKind::DamagedDisk if self.claim_victim(machine) => {
-                damage(machine, &mut Random::new(fault.at, "damage"))
+                damage::flip_bytes(machine, &mut Random::new(fault.at, "damage"))
             }
             FaultKind::LostDisk if self.claim_victim(machine) => {
                 machine.hold(Ending::PowerCut);
-                replace_disk(machine);
+                damage::replace_disk(machine);
                 sleep(time);
                 machine.release();
             }
-            FaultKind::DamagedDisk | FaultKind::LostDisk => {}
+            FaultKind::RolledBackDisk if self.claim_victim(machine) => {
+                let image = damage::DiskImage::of(machine);
+                sleep(time);
+                debug!("fault: RolledBackDisk");
+                machine.hold(Ending::PowerCut);
+                image.restore(machine);
+                machine.release();
+            }
+            FaultKind::Rot if self.claim_chunks() => {
+                debug!("fault: Rot");
+                damage::rot(&self.cluster.datanodes, &mut Random::new(fault.at, "rot"));
+            }
+            FaultKind::DamagedDisk | FaultKind::LostDisk | FaultKind::RolledBackDisk | FaultKind::Rot => {}
             FaultKind::Operator(procedure) => self.operator.follow(procedure, machine, time),
         }
     }
 
     fn claim_victim(&self, machine: &Machine) -> bool {
-        matches!(machine.role, Role::Datanode(_))
-            && *self.state.lock().victim.get_or_insert(machine.host) == machine.host
+        matches!(machine.role, Role::Datanode(_)) && self.claim(Loss::Datanode(machine.host))
+    }
+
+    /// The chunks of one row of a stripe have different numbers in their blocks, and lower levels cannot replace a
+    /// damaged replica in place.
+    fn claim_chunks(&self) -> bool {
+        let (plan, is_first) = (self.cluster.world.plan, self.state.lock().loss.is_none());
+        is_first && plan.cluster.is_highest_level() && !plan.follows(Procedure::ErasureCode) && self.claim(Loss::Chunks)
+    }
+
+    fn claim(&self, loss: Loss) -> bool {
+        self.cluster.world.copies.stop();
+        *self.state.lock().loss.get_or_insert(loss) == loss
     }
 }
 
@@ -157,49 +186,25 @@ fn pause(machine: &Machine, time: Duration) {
     during(time, |is_on| if is_on { process.pause() } else { process.resume() });
 }
 
-/// Cuts links, each given by its sender and its receiver.
-fn cut(links: impl Iterator<Item = (Host, Host)>, time: Duration) {
+fn suspend(machine: &Machine, time: Duration) {
+    debug!("fault: Suspend");
+    if let Some(client) = machine.client() {
+        client.note_pause(time);
+    }
+    machine.suspend(time);
+}
+
+/// Cuts links, each given by its sender and its receiver, until `wait` returns.
+fn cut(links: impl Iterator<Item = (Host, Host)>, wait: impl FnOnce()) {
     debug!("fault: Partition");
     let links: Vec<_> = links.filter(|(from, to)| from != to).collect();
-    during(time, |is_on| {
-        links.iter().for_each(|&(from, to)| if is_on { from.cut_link(to) } else { from.mend_link(to) })
-    });
+    links.iter().for_each(|&(from, to)| from.cut_link(to));
+    wait();
+    links.iter().for_each(|&(from, to)| from.mend_link(to));
 }
 
 fn disk_fault(machine: &Machine, time: Duration, switch: impl Fn(&mut DiskFaults, bool)) {
     let Some(disk) = machine.disk else { return };
     machine.note_disk_fault();
     during(time, |is_on| disk.change_faults(|faults| switch(faults, is_on)));
-}
-
-/// Gives a datanode that does not run a new, formatted disk.
-pub(crate) fn replace_disk(machine: &Machine) {
-    let disk = machine.disk.expect("a datanode has a disk");
-    let now = SystemTime::now();
-    disk.replace(|volume| format_volume(volume, now)).expect("the disk can be formatted");
-}
-
-/// Changes a byte in about half of the files with replicas.
-fn damage(machine: &Machine, random: &mut Random) {
-    fn damage_tree(path: &Path, random: &mut Random) -> io::Result<()> {
-        if path.is_dir() {
-            let mut children = fs::read_dir(path)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
-            children.sort();
-            return children.iter().try_for_each(|child| damage_tree(child, random));
-        }
-        let bytes = fs::read(path)?;
-        let Some(last) = bytes.iter().rposition(|&byte| byte != 0).filter(|_| random.one_in(2)) else { return Ok(()) };
-        let offset = random.below(last + 1);
-        std::os::unix::fs::FileExt::write_all_at(
-            &fs::File::options().write(true).open(path)?,
-            &[!bytes[offset]],
-            offset as u64,
-        )
-    }
-    machine.note_disk_fault();
-    let damage_volume = |root: &Path| {
-        let mut directories = REPLICA_DIRECTORIES.iter().map(|name| root.join(name)).filter(|path| path.exists());
-        directories.try_for_each(|directory| damage_tree(&directory, random))
-    };
-    machine.disk.expect("a datanode has a disk").alter(damage_volume).expect("the files can be changed");
 }

@@ -10,7 +10,7 @@ use tracing::{debug, trace};
 use virtual_os::{Host, Random};
 
 use crate::cluster::Cluster;
-use crate::faults::replace_disk;
+use crate::damage::replace_disk;
 use crate::history::payload;
 use crate::machine::{Ending, Machine};
 use crate::operator::{Operator, wait_until};
@@ -95,6 +95,7 @@ impl FinalChecks<'_> {
         let mut since = virtual_os::now().saturating_sub(Duration::from_secs(1));
         wait_until(RECOVERY_TIMEOUT, || {
             self.operator.tidy_up()?;
+            self.operator.runtime.block_on(self.operator.remove_weak_copies())?;
             self.operator.check_health(since)?;
             // Damage that the check finds is repaired, and shows in a later scan.
             self.operator.runtime.block_on(self.operator.verify()).inspect_err(|_| since = virtual_os::now())
@@ -159,6 +160,7 @@ impl FinalChecks<'_> {
         let names = lost.iter().map(|machine| machine.host.name()).collect::<Vec<_>>().join(" and ");
         trace!(names, "DISKS ARE DESTROYED");
         world.is_rough.store(true, Ordering::Relaxed);
+        world.copies.stop();
         // Bytes that a stream has only flushed need not survive a power cut, and recovery would wait for the lost disks.
         let has_streams = world.plan.files().iter().any(|file| file.workload.has_stream());
         let ending = if world.plan.cuts_power() && !has_streams { Ending::PowerCut } else { Ending::Kill };

@@ -1,5 +1,6 @@
 //! Draws a plan from a seed. Each seed enables only some kinds of workloads and faults, so that rare ones sometimes dominate.
 
+use client::ClusterLevel;
 use virtual_os::Random;
 
 use crate::plan::{
@@ -31,6 +32,7 @@ pub(crate) fn plan(seed: u64) -> Plan {
         short_log: random.one_in(4),
         encrypted: random.one_in(4),
         connections: random.choose(&[16, 1024, 1024]),
+        level: ClusterLevel::HIGHEST.get() - u32::from(random.one_in(8)),
     };
     let mounts_one_in = random.choose(&[0, 1, 1, 2, 2]);
     let clients: Vec<_> = (0..random.within(2..=4)).map(|_| client(random, mounts_one_in)).collect();
@@ -48,6 +50,10 @@ pub(crate) fn plan(seed: u64) -> Plan {
     };
     plan.programs = programs(random, &plan);
     plan.faults = if random.one_in(5) { tolerable_faults(random, &plan) } else { faults(random, &plan) };
+    if !cluster.is_highest_level() {
+        let (at, kind) = (random.within(0..=duration), FaultKind::Operator(Procedure::Finalize));
+        plan.faults.push(Fault { at, trigger: trigger(random), kind, target: Target::Leader, lasts: 0 });
+    }
     plan.faults.sort_by_key(|fault| fault.at);
     plan
 }
@@ -102,10 +108,11 @@ fn host(random: &mut Random, plan: &Plan) -> Target {
 }
 
 fn procedure(random: &mut Random) -> FaultKind {
-    use Procedure::{Decommission, ErasureCode, RollingRestart, Scrub, TransferLeadership};
+    use Procedure::{Balance, Decommission, ErasureCode, RollingRestart, Scrub, TransferLeadership};
     FaultKind::Operator(random.choose(&[
         RollingRestart,
         RollingRestart,
+        Balance,
         Decommission,
         ErasureCode,
         Scrub,
@@ -124,13 +131,14 @@ enum Focus {
 
 fn host_fault(random: &mut Random, plan: &Plan) -> FaultKind {
     use FaultKind::{
-        CutFromNamenodes, CutLink, Deafen, Isolate, Kill, Mute, Pause, PowerCut, ResetConnections, SlowNetwork,
+        CutFromNamenodes, CutLink, Deafen, Isolate, Kill, Mute, Pause, PowerCut, ResetConnections, SlowNetwork, Suspend,
     };
     let link = CutLink(host(random, plan));
     let kinds = [
         Kill,
         Kill,
         Pause,
+        Suspend,
         PowerCut,
         Isolate,
         Isolate,
@@ -146,10 +154,23 @@ fn host_fault(random: &mut Random, plan: &Plan) -> FaultKind {
 
 fn disk_fault(random: &mut Random) -> FaultKind {
     use FaultKind::{
-        Blackout, DamagedDisk, FailedRead, FailedReadAtStart, FailedSync, FullDisk, HungDisk, LostDisk, SlowDisk,
+        Blackout, DamagedDisk, FailedRead, FailedReadAtStart, FailedSync, FullDisk, HungDisk, LostDisk, RolledBackDisk,
+        Rot, SlowDisk,
     };
     let at_start = FailedReadAtStart(random.below(12) as u32);
-    random.choose(&[Blackout, DamagedDisk, FailedRead, at_start, FailedSync, FullDisk, HungDisk, LostDisk, SlowDisk])
+    random.choose(&[
+        Blackout,
+        DamagedDisk,
+        FailedRead,
+        at_start,
+        FailedSync,
+        FullDisk,
+        HungDisk,
+        LostDisk,
+        RolledBackDisk,
+        Rot,
+        SlowDisk,
+    ])
 }
 
 fn kind(random: &mut Random, plan: &Plan, focus: Focus) -> FaultKind {
@@ -192,7 +213,7 @@ fn faults(random: &mut Random, plan: &Plan) -> Vec<Fault> {
     let fault = |_| {
         let (kind, trigger) = (random.choose(&kinds), trigger(random));
         let target = match (kind, trigger, focus) {
-            (FaultKind::DamagedDisk | FaultKind::LostDisk, ..) => Target::Datanode(victim),
+            (FaultKind::DamagedDisk | FaultKind::LostDisk | FaultKind::RolledBackDisk, ..) => Target::Datanode(victim),
             (_, Some(Trigger::Change(_)), Focus::Clients) => Target::Source,
             (_, Some(Trigger::Event(_)), _) if random.one_in(2) => Target::Source,
             _ => random.choose(&targets),

@@ -133,6 +133,11 @@ impl History {
         self.update(handles, |change, now| change.settled = Some(now + delay));
     }
 
+    /// Records that a call has reported that the change has no effect.
+    pub(crate) fn refuse(&self, handle: ChangeHandle) {
+        self.update(&[handle], |change, _| change.began = Moment::MAX);
+    }
+
     /// Abandons all that a process has begun and not confirmed, because it has ended.
     pub(crate) fn end_incarnation(&self, incarnation: Incarnation) {
         let settled = self.now() + self.session_timeout + NETWORK_SLACK;

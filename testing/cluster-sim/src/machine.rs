@@ -56,6 +56,7 @@ struct MachineState {
     starts: u32,
     /// The number of faults that keep the process from being started.
     holds: u32,
+    is_suspended: bool,
     has_had_disk_fault: bool,
 }
 
@@ -115,6 +116,15 @@ impl Machine {
         client.process_ended();
     }
 
+    /// Suspends the host, unless it is suspended already. No process starts meanwhile, because its clock would run.
+    pub(crate) fn suspend(&self, time: Duration) {
+        if std::mem::replace(&mut self.state.lock().is_suspended, true) {
+            return;
+        }
+        self.host.suspend(time);
+        self.state.lock().is_suspended = false;
+    }
+
     pub(crate) fn release(&self) {
         self.state.lock().holds -= 1;
         self.supervise();
@@ -124,7 +134,7 @@ impl Machine {
     pub(crate) fn supervise(&self) {
         let state = self.state.lock();
         let status = state.process.map(Process::exit_status);
-        if state.holds > 0 || status == Some(None) {
+        if state.holds > 0 || state.is_suspended || status == Some(None) {
             return;
         }
         let has_cause =

@@ -5,6 +5,8 @@
 #![expect(clippy::print_stdout, reason = "this is a program for the terminal")]
 
 mod cluster;
+mod copies;
+mod damage;
 mod events;
 mod faults;
 mod final_checks;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use client::health::{Assessment, Health};
-use client::{ClassStage, Client, CodeChoice, DatanodeReport, Liveness, NodeId, Service, StorageClass};
+use client::{BalanceOptions, ClassStage, Client, CodeChoice, DatanodeReport, Liveness, NodeId, Service, StorageClass};
 use tokio::runtime::Runtime;
 use tracing::{debug, trace};
 
@@ -13,6 +13,7 @@ use crate::cluster::Cluster;
 use crate::machine::{Ending, Machine, Role};
 use crate::plan::Procedure;
 use crate::servers::SCAN_INTERVAL;
+use crate::workloads::WEAK_COPY;
 use crate::world::{directory, path_of};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -41,9 +42,11 @@ pub(crate) fn wait_until<T>(timeout: Duration, mut check: impl FnMut() -> Result
 }
 
 impl<'a> Operator<'a> {
-    pub(crate) fn connect(cluster: &'a Cluster) -> Self {
+    pub(crate) fn connect(cluster: &'a Cluster) -> Result<Self> {
         let runtime = cluster.world.runtime();
-        Self { cluster, client: runtime.block_on(cluster.world.connect(TIMEOUT)), runtime }
+        let client =
+            runtime.block_on(async { tokio::time::timeout(STEP_TIMEOUT, cluster.world.connect(TIMEOUT)).await });
+        Ok(Self { cluster, client: client.context("no namenode answers")?, runtime })
     }
 
     /// Fails unless `status` reports a healthy cluster, from a scan that began after `since`.
@@ -69,17 +72,18 @@ impl<'a> Operator<'a> {
 
     /// Carries out a procedure, until one of its commands fails.
     pub(crate) fn follow(&self, procedure: Procedure, target: &Machine, time: Duration) {
-        let admin = self.client.admin();
+        let (admin, token) = (self.client.admin(), virtual_os::now().as_micros() as u64);
         let result = match procedure {
             Procedure::RollingRestart => self.cluster.servers().try_for_each(|machine| self.restart(machine)),
             Procedure::Decommission => self.decommission(target, time),
             Procedure::TransferLeadership => self.runtime.block_on(admin.transfer(None)).map(drop).map_err(Into::into),
             Procedure::ErasureCode => self.runtime.block_on(self.erasure_code()),
-            Procedure::Scrub => self
-                .runtime
-                .block_on(admin.scrub(None, virtual_os::now().as_micros() as u64))
-                .map(drop)
-                .map_err(Into::into),
+            Procedure::Scrub => self.runtime.block_on(admin.scrub(None, token)).map(drop).map_err(Into::into),
+            Procedure::Balance => {
+                let options = BalanceOptions { threshold_permille: 1, ..BalanceOptions::default() };
+                self.runtime.block_on(admin.balance(options, token)).map(drop).map_err(Into::into)
+            }
+            Procedure::Finalize => self.runtime.block_on(admin.finalize_upgrade()).map(drop).map_err(Into::into),
         };
         match result {
             Ok(()) => debug!("procedure done: {procedure:?}"),
@@ -141,7 +145,7 @@ impl<'a> Operator<'a> {
     }
 
     /// Does what the runbook asks for after faults: returns datanodes to service, removes those whose disks are gone,
-    /// and acknowledges incidents.
+    /// and acknowledges incidents. It also finishes an upgrade.
     pub(crate) fn tidy_up(&self) -> Result<()> {
         let admin = self.client.admin();
         let reports = self.datanodes()?;
@@ -160,8 +164,21 @@ impl<'a> Operator<'a> {
             if let Some(latest) = admin.incidents().await?.iter().map(|incident| incident.last).max() {
                 admin.acknowledge(latest).await?;
             }
+            if !self.cluster.world.plan.cluster.is_highest_level() {
+                admin.finalize_upgrade().await?;
+            }
             Ok(())
         })
+    }
+
+    /// Removes the copies that are not meant to survive a lost disk, and that their programs have left behind.
+    pub(crate) async fn remove_weak_copies(&self) -> Result<()> {
+        for entry in self.client.list_page(directory(), b"").await?.0 {
+            if entry.name.to_string().starts_with(WEAK_COPY) {
+                self.client.remove_file(path_of(&entry.name)).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Removes all files, snapshots and uploads.

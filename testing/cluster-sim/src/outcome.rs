@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 pub(crate) enum Oracle {
     /// A read returned something that the history of calls does not explain.
     Content,
+    /// Synced bytes are on too few disks, although none has lost data.
+    Copies,
     /// A call failed, although the cluster must tolerate all faults so far.
     Availability,
     /// Calls stay slow while a tolerable fault lasts.

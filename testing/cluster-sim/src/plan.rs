@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
+use client::ClusterLevel;
 use serde::{Deserialize, Serialize};
 
 /// Everything that determines a run. Times are in milliseconds, unless their names give another unit.
@@ -52,6 +53,8 @@ pub(crate) struct ClusterSetup {
     pub(crate) encrypted: bool,
     /// The `max_connections` of each datanode.
     pub(crate) connections: usize,
+    /// The cluster level at the start.
+    pub(crate) level: u32,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -152,6 +155,8 @@ pub(crate) enum FaultKind {
     Kill,
     Stop,
     Pause,
+    /// The host sleeps: it is unreachable, and its monotonic clock stands still.
+    Suspend,
     PowerCut,
     /// The power of all hosts is cut.
     Blackout,
@@ -179,6 +184,10 @@ pub(crate) enum FaultKind {
     DamagedDisk,
     /// A datanode returns with an empty disk.
     LostDisk,
+    /// The disk of a datanode is reset to its state at the start of the fault, as from the snapshot of a virtual machine.
+    RolledBackDisk,
+    /// The complete replicas on all datanodes are damaged, but no chunk on more than one.
+    Rot,
     Operator(Procedure),
 }
 
@@ -191,6 +200,8 @@ pub(crate) enum Procedure {
     TransferLeadership,
     ErasureCode,
     Scrub,
+    Balance,
+    Finalize,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -227,11 +238,20 @@ impl ClusterSetup {
     pub(crate) const fn session_timeout(&self) -> Duration {
         Duration::from_secs(self.session_s)
     }
+
+    /// Returns whether the promises hold that the manual makes only from the highest level on.
+    pub(crate) const fn is_highest_level(&self) -> bool {
+        self.level == ClusterLevel::HIGHEST.get()
+    }
 }
 
 impl Plan {
     pub(crate) fn files(&self) -> BTreeSet<FileName> {
         self.programs.iter().map(Program::file_name).collect()
+    }
+
+    pub(crate) fn follows(&self, procedure: Procedure) -> bool {
+        self.faults.iter().any(|fault| fault.kind == FaultKind::Operator(procedure))
     }
 
     /// Returns whether data that was flushed and not synced may be lost.

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use client::ByteSize;
+use client::{ByteSize, ClusterLevel};
 use datanode::{Datanode, DatanodeConfig, DatanodeSettings};
 use master_keys::EncryptionSettings;
 use namenode::{Namenode, NamenodeConfig, NamenodeSettings};
@@ -62,7 +62,9 @@ pub(crate) async fn run_namenode(world: &World, index: usize, dir: PathBuf, stop
     });
     let (namenodes, credentials) = (namenode_addresses(world), Some(world.credentials(&world.cluster_key)));
     let config = NamenodeConfig { cluster: CLUSTER, namenodes, credentials, old_key: None, settings };
-    let server = Namenode::start(config, &mut Registry::default()).await?;
+    let server =
+        Namenode::start_with_first_level(config, ClusterLevel::new(world.plan.cluster.level), &mut Registry::default())
+            .await?;
     tokio::select! {
         failure = server.failed() => bail!(failure),
         _ = stop => server.shutdown().await,
@@ -85,6 +87,7 @@ pub(crate) async fn run_datanode(
         direct_writes: false,
         max_connections: world.plan.cluster.connections,
         threads_per_volume: 2,
+        reserve: ByteSize::mib(1),
         inventory_interval: Duration::from_secs(30),
         ..DatanodeSettings::default()
     };

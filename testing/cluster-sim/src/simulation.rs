@@ -71,13 +71,14 @@ fn direct(world: &'static World, root: &Path) -> Result<(), Failure> {
     // Nothing is dropped at the end: that would only wait for threads.
     let cluster: &Cluster = Box::leak(Box::new(Cluster::format(world, root).map_err(no_start)?));
     cluster.servers().for_each(Machine::supervise);
-    let operator: &Operator<'_> = Box::leak(Box::new(Operator::connect(cluster)));
+    let operator: &Operator<'_> = Box::leak(Box::new(Operator::connect(cluster).map_err(no_start)?));
     prepare(world, operator).map_err(no_start)?;
 
     trace!("PROGRAMS BEGIN");
     thread::spawn(|| {
         loop {
             cluster.machines().for_each(Machine::supervise);
+            world.copies.check().unwrap_or_else(|failure| world.fail(failure));
             sleep(RESTART_INTERVAL);
         }
     });

@@ -15,7 +15,7 @@ use anyhow::Result;
 use fuse_mount::{DurabilityMode, FuseOptions, Mount};
 use nonpoison::Mutex;
 
-pub(crate) use library::read_whole;
+pub(crate) use library::{WEAK_COPY, read_whole};
 pub(crate) use mount::lock_file;
 use program::Context;
 

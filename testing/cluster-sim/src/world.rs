@@ -9,6 +9,7 @@ use client::{Client, ClusterId, Config, Credentials, KeyPair, Path, ReadFrom, Us
 use tokio::runtime::{Builder, Runtime};
 use virtual_os::Host;
 
+use crate::copies::Copies;
 use crate::events::Events;
 use crate::history::History;
 use crate::outcome::{Failure, Outcome};
@@ -24,8 +25,9 @@ pub(crate) const BUCKET: &str = "work";
 
 #[derive(Debug)]
 pub(crate) struct World {
-    pub(crate) plan: Plan,
+    pub(crate) plan: &'static Plan,
     pub(crate) history: History,
+    pub(crate) copies: Copies,
     pub(crate) events: Arc<Events>,
     pub(crate) namenodes: Vec<Host>,
     pub(crate) cluster_key: KeyPair,
@@ -40,8 +42,10 @@ pub(crate) struct World {
 impl World {
     /// Creates the world. It lives as long as the process, because threads that are killed never release it.
     pub(crate) fn new(plan: Plan, events: Arc<Events>, master_key_file: PathBuf) -> &'static Self {
+        let plan = &*Box::leak(Box::new(plan));
         Box::leak(Box::new(Self {
-            history: History::new(&plan),
+            history: History::new(plan),
+            copies: Copies::new(plan),
             events,
             namenodes: (1..=plan.cluster.namenodes).map(|number| Host::new(&format!("nn{number}"))).collect(),
             cluster_key: KeyPair::generate(),

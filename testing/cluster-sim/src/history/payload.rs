@@ -1,32 +1,21 @@
 //! The bytes that programs write. They depend on the write and on the offset, so a read shows where each byte came from.
 
 use std::ops::Range;
-use std::sync::LazyLock;
 
-use virtual_os::Random;
-
-/// A prime, so that no size of a block or a page maps the table onto itself.
-const TABLE_LENGTH: u64 = 262_139;
-/// The distance between the payloads of consecutive writes in the table.
-const STRIDE: u64 = 7919;
-
-/// Random bytes without a zero, which is left to holes.
-static TABLE: LazyLock<Vec<u8>> = LazyLock::new(|| {
-    let mut table = vec![0; TABLE_LENGTH as usize];
-    Random::new(0, "payloads").fill(&mut table);
-    table.into_iter().map(|byte| byte.max(1)).collect()
-});
-
-/// Returns the bytes that the write `id` has for a range of a file.
+/// Returns the bytes that the write `id` has for a range of a file. None is zero, which is left to holes, and any eight
+/// of them are unique in practice.
 pub(crate) fn bytes(id: u32, range: Range<u64>) -> Vec<u8> {
-    let length = (range.end - range.start) as usize;
-    let mut start = ((u64::from(id) * STRIDE + range.start) % TABLE_LENGTH) as usize;
-    let mut bytes = Vec::with_capacity(length);
-    while bytes.len() < length {
-        let part = &TABLE[std::mem::take(&mut start)..];
-        bytes.extend_from_slice(&part[..part.len().min(length - bytes.len())]);
-    }
-    bytes
+    let words = (range.start / 8..range.end.div_ceil(8)).map(|index| word(id, index).to_le_bytes());
+    words.collect::<Vec<_>>().as_flattened()[(range.start % 8) as usize..][..(range.end - range.start) as usize]
+        .to_vec()
+}
+
+const fn word(id: u32, index: u64) -> u64 {
+    /// An odd number without a pattern: 2^64 divided by the golden ratio.
+    const FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
+    let product = ((id as u64) << 32 | index).wrapping_add(1).wrapping_mul(FACTOR);
+    let product = (product ^ product >> 32).wrapping_mul(FACTOR);
+    product ^ product >> 29 | 0x0101_0101_0101_0101
 }
 
 /// Returns a record for a log. Its first byte is not zero, so that it stands out from a hole.

@@ -3,8 +3,10 @@
 use std::ops::Range;
 
 use client::objects::Completion;
-use client::{Client, Code, ContentOptions, CreateOptions, Error, Path};
+use client::{AttrChange, Client, Code, ContentOptions, CreateOptions, Error, Path};
+use futures::future::join_all;
 use tokio::time::sleep;
+use tracing::debug;
 
 use super::program::{Context, FILE_LENGTH};
 use super::stream::Stream;
@@ -13,9 +15,15 @@ use crate::plan::{FileName, Workload};
 use crate::world::{BUCKET, directory, path_of};
 
 /// The errors that other programs can cause without any fault.
-const CONTENTION: [Code; 3] = [Code::LeaseHeld, Code::NotFound, Code::SourceChanged];
+const CONTENTION: [Code; 4] = [Code::LeaseHeld, Code::NotFound, Code::Exists, Code::SourceChanged];
 /// The errors of a stream that another gateway has taken over.
 const FENCED: [Code; 3] = [Code::LeaseLost, Code::NoSuchBlock, Code::StaleGeneration];
+/// The start of the names of copies that ask for one replica.
+pub(crate) const WEAK_COPY: &str = "weak";
+/// The number of reads in a burst. With the largest inline file, their replies do not fit into one message.
+const BURST_READS: usize = 400;
+/// The number of writes in a burst, which is more than the connections of a small datanode.
+const BURST_WRITES: usize = 40;
 
 struct LibraryProgram {
     context: Context,
@@ -81,6 +89,7 @@ impl LibraryProgram {
             Workload::Scatter if !is_read => self.scatter().await,
             Workload::Log if !is_read => self.append().await,
             Workload::Publish if !is_read => self.publish().await,
+            _ if self.context.random.one_in(10) => self.weaken_copy().await,
             _ if self.context.random.one_in(3) => self.use_capture().await,
             _ => read_whole(self.context.history, &self.client, &self.context.name(), self.context.file).await,
         }
@@ -118,6 +127,14 @@ impl LibraryProgram {
         } else {
             self.client.remove_file(path).await
         }
+    }
+
+    /// Lowers the replication of a copy, which must not affect the file.
+    async fn weaken_copy(&self) -> Result<(), Error> {
+        let copy = path_of(format!("{WEAK_COPY}{}", self.context.history.new_id()));
+        self.client.copy(path_of(self.context.file), copy.clone(), CreateOptions::default()).await?;
+        self.client.set_attr(copy.clone(), AttrChange { replication: Some(1), ..AttrChange::default() }).await?;
+        self.client.remove_file(copy).await
     }
 
     async fn append(&mut self) -> Result<(), Error> {
@@ -165,7 +182,7 @@ impl LibraryProgram {
                 let change = self.context.begin(Effect::Zero(range.clone()), None);
                 self.settle(change, self.client.punch(path, range.start, range.end - range.start, options).await)
             }
-            2 => self.client.grow(path, range.end, options).await.map(drop),
+            2 if self.context.can_grow() => self.client.grow(path, range.end, options).await.map(drop),
             _ => {
                 let change = self.context.begin(Effect::Write(range.clone()), None);
                 let bytes = payload::bytes(change.id, range.clone()).into();
@@ -181,11 +198,48 @@ impl LibraryProgram {
             return self.settle(change, self.client.remove_file(path).await);
         }
         let length = self.context.length() * self.context.random.choose(&[1, 1, 3]);
-        let change = self.context.begin(Effect::Replace(Some(length)), None);
-        if self.context.random.one_in(4) {
-            return self.settle(change, self.upload(change.id, length).await);
+        match self.context.random.below(40) {
+            0 => self.burst(length).await,
+            1..=5 => self.put_if_absent(length).await,
+            6..=14 => {
+                let change = self.context.begin(Effect::Replace(Some(length)), None);
+                self.settle(change, self.upload(change.id, length).await)
+            }
+            _ => self.put(length, true).await,
         }
-        let options = CreateOptions { overwrite: true, ..CreateOptions::default() };
-        self.settle(change, self.client.put(path, payload::bytes(change.id, 0..length).into(), options).await)
+    }
+
+    async fn put(&self, length: u64, overwrite: bool) -> Result<(), Error> {
+        let change = self.context.begin(Effect::Replace(Some(length)), None);
+        let (bytes, options) =
+            (payload::bytes(change.id, 0..length), CreateOptions { overwrite, ..Default::default() });
+        match self.client.put(path_of(self.context.file), bytes.into(), options).await {
+            Err(error) if error.code() == Code::Exists => {
+                self.context.history.refuse(change);
+                Err(error)
+            }
+            result => self.settle(change, result),
+        }
+    }
+
+    /// Creates the file, as with `If-None-Match`. Success counts as a read that has found no file.
+    async fn put_if_absent(&self, length: u64) -> Result<(), Error> {
+        let Context { history, file, .. } = self.context;
+        let began = history.now();
+        self.put(length, false).await?;
+        add_read(history, self.context.name(), file, began..history.now(), Content::Missing);
+        Ok(())
+    }
+
+    /// Replaces the file many times at once, and then reads the largest inline file many times at once.
+    async fn burst(&self, length: u64) -> Result<(), Error> {
+        debug!("burst");
+        join_all((0..BURST_WRITES).map(|_| self.put(length, true))).await.into_iter().collect::<Result<(), _>>()?;
+        let (Context { history, file, host, .. }, reader) = (&self.context, self.context.name());
+        self.put(host.world.plan.cluster.inline_kib << 10, true).await?;
+        join_all((0..BURST_READS).map(|_| read_whole(history, &self.client, &reader, *file)))
+            .await
+            .into_iter()
+            .collect()
     }
 }

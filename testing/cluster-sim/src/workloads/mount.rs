@@ -223,7 +223,7 @@ impl<'a> MountProgram<'a> {
                 self.change(Effect::Zero(length..u64::MAX), |_| file.truncate(length))
             }
             1 => self.change(Effect::Zero(range.clone()), |_| file.allocate(range, true)),
-            2 => file.allocate(range, false),
+            2 if self.context.can_grow() => file.allocate(range, false),
             _ => self.write(file, range),
         }
     }
@@ -251,7 +251,9 @@ impl<'a> MountProgram<'a> {
     fn append(&mut self, file: &OpenFile<'a>) -> CallResult {
         for _ in 0..self.context.random.within(1..=4) {
             match self.context.random.below(8) {
-                0 => file.allocate(0..file.size()? + self.context.random.within(1..=64), false)?,
+                0 if self.context.can_grow() => {
+                    file.allocate(0..file.size()? + self.context.random.within(1..=64), false)?
+                }
                 1..=3 => self.sync(|| file.sync())?,
                 _ => {
                     let (id, record) = self.context.record();

@@ -55,6 +55,11 @@ impl Context {
             .then(|| self.random.around(Duration::from_millis(pause)))
     }
 
+    /// Returns whether extending a file leaves the writes of others alone. Below the highest level, it writes a zero.
+    pub(super) fn can_grow(&self) -> bool {
+        self.host.world.plan.cluster.is_highest_level()
+    }
+
     pub(super) fn finish(&self) {
         self.host.unfinished.fetch_sub(1, Ordering::Relaxed);
     }

@@ -61,17 +61,25 @@ impl Stream {
         let range = self.writer.position()..self.writer.position() + context.length();
         let change = context.begin(Effect::Write(range.clone()), Some(self.grant));
         self.unconfirmed.push(change);
-        self.writer.write(payload::bytes(change.id, range).into()).await?;
+        self.writer.write(payload::bytes(change.id, range.clone()).into()).await?;
+        let world = context.host.world;
+        let count_copies =
+            || world.copies.add(context.file, change.id, range).unwrap_or_else(|failure| world.fail(failure));
         let is_confirmed = match context.random.below(16) {
             0 => return self.writer.abort().await.map(|()| None),
             1 | 2 => {
                 self.writer.close().await?;
+                count_copies();
                 context.history.confirm(&self.unconfirmed);
                 return Ok(None);
             }
             3..=5 => false,
-            6..=8 => self.writer.flush().await.map(|()| !context.host.world.plan.cuts_power())?,
-            _ => self.writer.sync().await.map(|()| true)?,
+            6..=8 => self.writer.flush().await.map(|()| !world.plan.cuts_power())?,
+            _ => {
+                self.writer.sync().await?;
+                count_copies();
+                true
+            }
         };
         if is_confirmed {
             context.history.confirm(&std::mem::take(&mut self.unconfirmed));
