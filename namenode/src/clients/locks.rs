@@ -2,7 +2,8 @@
 //!
 //! 1. Waiting requests are proposed again in arrival order, as soon as the state has no conflicting lock. The state
 //!    machine decides whether they are granted.
-//! 2. No release is missed, because a request is queued before its first attempt is proposed.
+//! 2. No release is missed, because a request is queued before its first attempt is proposed, and the requests
+//!    behind one that fails or is dropped are checked again.
 //! 3. A wait belongs to the latest stream of its session. A request of an older stream is never proposed after one of a
 //!    newer stream, so a client never gets a lock that it has stopped waiting for.
 //! 4. A deadlock is detected when the last owner in the cycle starts to wait.
@@ -89,6 +90,8 @@ enum WaitState {
 struct WaitTable {
     waits: BTreeMap<WaitKey, (LockWait, WaitState)>,
     next: u64,
+    /// The waits whose attempt later ones have yielded to. If it is not granted, they must be checked again.
+    preferred: BTreeSet<WaitKey>,
     /// The latest stream of each session that has one.
     streams: HashMap<SessionId, u64>,
 }
@@ -192,6 +195,9 @@ impl LockQueue {
 
     fn take(&self, queue: &mut WaitTable, key: WaitKey) -> Option<LockWait> {
         let (wait, _) = queue.waits.remove(&key)?;
+        if queue.preferred.remove(&key) {
+            self.notify_released(key.0);
+        }
         let mut interest = self.interest();
         if let Some(count) = interest.waiter_counts.get_mut(&key.0) {
             *count -= 1;
@@ -281,11 +287,16 @@ impl LockQueue {
         outcome: Result<ProposalResults, RaftRefusal>,
     ) -> Result<(), ViewError> {
         let mut queue = self.queue();
+        let is_granted = matches!(&outcome, Ok(ProposalResults { outcomes, .. }) if matches!(&outcomes[..], [Ok(_)]));
+        let is_delegated = matches!(&outcome, Ok(ProposalResults { outcomes, .. })
+            if matches!(&outcomes[..], [Err(namespace::Error::LocksDelegated { .. })]));
+        // The return of a delegation counts as a release.
+        if queue.preferred.remove(&key) && !is_granted && !is_delegated {
+            self.notify_released(key.0);
+        }
         let Some((wait, wait_state)) = queue.waits.get_mut(&key) else { return Ok(()) };
         let has_conflict = matches!(&outcome, Ok(ProposalResults { outcomes, .. })
             if matches!(&outcomes[..], [Err(namespace::Error::LockConflict { .. })]));
-        let is_delegated = matches!(&outcome, Ok(ProposalResults { outcomes, .. })
-            if matches!(&outcomes[..], [Err(namespace::Error::LocksDelegated { .. })]));
         let result = match *wait_state {
             _ if !has_conflict && !is_delegated => LockWaitOutcome::Proposal(outcome),
             WaitState::Attempting { cancelled: true, .. } => interrupted_outcome(key.0),
@@ -317,7 +328,7 @@ impl LockQueue {
     /// Proposes the waits that no longer conflict after the recent releases (invariant 1).
     fn retry_waiters(self: &Arc<Self>, state: &dyn View) -> Result<(), ViewError> {
         let released_inodes = std::mem::take(&mut self.interest().released);
-        let mut queue = self.queue();
+        let queue = &mut *self.queue();
         for inode in released_inodes {
             let mut tables = BTreeMap::new();
             let mut attempts = Vec::new();
@@ -336,6 +347,7 @@ impl LockQueue {
                 if is_free {
                     // Later waiters are checked as if this lock had been granted.
                     table.set(wait.owner(), &wait.lock);
+                    queue.preferred.insert(*key);
                 }
                 if is_free || *wait_state == WaitState::AwaitingReturn {
                     *wait_state = WaitState::Attempting { retry: false, cancelled: false };

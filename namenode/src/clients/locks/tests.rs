@@ -120,9 +120,10 @@ impl Fixture {
         let sender = self.completions.0.clone();
         let on_complete = Box::new(move |outcome| {
             let text = match outcome {
-                LockWaitOutcome::Proposal(Ok(ProposalResults { outcomes, .. })) => {
-                    format!("{:?}", outcomes[0].as_ref().expect("granted"))
-                }
+                LockWaitOutcome::Proposal(Ok(ProposalResults { outcomes, .. })) => match &outcomes[0] {
+                    Ok(reply) => format!("{reply:?}"),
+                    Err(error) => format!("{:?}", error.code()),
+                },
                 LockWaitOutcome::Proposal(Err(refusal)) => format!("{refusal:?}"),
                 LockWaitOutcome::Refused(code, _) => format!("{code:?}"),
             };
@@ -210,6 +211,30 @@ fn release_that_overtakes_conflict_is_not_missed() {
     fixture.queue.retry_waiters(&fixture.state).expect("readable");
     on_complete(Ok(ProposalResults { applied: 1, outcomes }));
     assert_eq!(fixture.run_until_idle(), grants(&[1]));
+}
+
+/// Invariant 2: the holder and the first waiter belong to a client that has vanished.
+#[test]
+fn wait_behind_one_that_fails_or_is_dropped_is_granted() {
+    for closes_stream in [false, true] {
+        let mut fixture = Fixture::new();
+        fixture.set_lock(SESSION_A, 2, range_lock(1, (0, 9), WRITE));
+        fixture.acquire(1, (SESSION_A, 10), 2, range_lock(2, (0, 9), WRITE));
+        fixture.acquire(2, (SESSION_B, 20), 2, range_lock(1, (0, 9), WRITE));
+        assert_eq!(fixture.run_until_idle(), vec![]);
+        fixture.apply(None, Command::ExpireSession(ExpireSession { session: SESSION_A, limit: 9 })).expect("expired");
+        let Ok(LockMessage::Released) = fixture.thread.messages.try_recv() else {
+            panic!("expected a release message")
+        };
+        fixture.queue.retry_waiters(&fixture.state).expect("readable");
+        let mut expected = refusal(1, Code::SessionExpired);
+        if closes_stream {
+            fixture.queue.stream_closed(10);
+            expected.clear();
+        }
+        expected.extend(grants(&[2]));
+        assert_eq!(fixture.run_until_idle(), expected);
+    }
 }
 
 /// Checks invariant 4.
