@@ -215,7 +215,8 @@ impl FileWriter {
 
     /// Waits until all data written so far is visible to new readers.
     ///
-    /// An atomic file stays invisible until it is closed.
+    /// An atomic file stays invisible until it is closed. A file never shrinks in a recovery, so the data is also synced,
+    /// unless the durability level is `memory`.
     ///
     /// # Errors
     ///

@@ -23,8 +23,8 @@ enum LastOperation {
     Close(Durability),
     /// Syncs a file with the level `close`.
     Sync,
-    /// Flushes a file with the level `always`.
-    Flush,
+    /// Flushes a file with this durability level.
+    Flush(Durability),
 }
 
 fn options() -> ClusterOptions {
@@ -74,7 +74,8 @@ async fn acknowledged_data_survives_power_loss() -> Result<()> {
         ("closed", LastOperation::Close(Durability::Close)),
         ("synced", LastOperation::Sync),
         ("always", LastOperation::Close(Durability::Always)),
-        ("flushed", LastOperation::Flush),
+        ("flushed", LastOperation::Flush(Durability::Always)),
+        ("visible", LastOperation::Flush(Durability::Close)),
         ("memory", LastOperation::Close(Durability::Memory)),
     ];
     for (seed, (name, last_operation)) in (1..).zip(rounds) {
@@ -93,8 +94,8 @@ async fn acknowledged_data_survives_power_loss() -> Result<()> {
                 writer.sync().await?;
                 Some(writer)
             }
-            LastOperation::Flush => {
-                let mut writer = create_and_write(&client, name, pattern, Durability::Always).await?;
+            LastOperation::Flush(level) => {
+                let mut writer = create_and_write(&client, name, pattern, level).await?;
                 writer.flush().await?;
                 Some(writer)
             }
@@ -107,7 +108,7 @@ async fn acknowledged_data_survives_power_loss() -> Result<()> {
             LastOperation::Close(Durability::Close | Durability::Always) => {
                 durable_files.insert(name, (pattern, LENGTH));
             }
-            LastOperation::Sync | LastOperation::Flush => {
+            LastOperation::Sync | LastOperation::Flush(_) => {
                 client.recover_lease(&path(name), true).await.context("recovering the lease")?;
                 let length = client.stat(&path(name)).await?.length.get();
                 ensure!((LENGTH..=LENGTH + MAX_UNSYNCED).contains(&length), "{name} has {length} bytes");

@@ -13,6 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tracing::warn;
 use transfer::Buffer;
+use transfer::message::DurabilityLevel;
 use types::{Code, Reason, Timestamp};
 
 use super::allocation::{PLACEMENT_TIMEOUT, allocate};
@@ -351,9 +352,10 @@ impl FileTask {
             self.open_block().await?;
         }
         let Some(pipeline) = &mut self.pipeline else { return Ok(()) };
+        // Recovery waits for a replica with the committed length, so that length has to survive a power cut.
+        let must_survive = self.deferral.is_some() || self.settings.level != DurabilityLevel::Memory;
+        sync |= must_survive && pipeline.length().get() > self.committed_length;
         if let Some(deferral) = &mut self.deferral {
-            // Recovery waits for a replica with the committed length, so that length has to survive a power cut.
-            sync |= pipeline.length().get() > self.committed_length;
             deferral.commit_deadline = None;
         }
         pipeline.flush(sync).await.map_err(fault)?;
