@@ -5,8 +5,9 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::LocalNamenode;
+use proto::{LocalNamenode, v1};
 use tls::Credentials;
+use tokio::task::JoinHandle;
 use tokio_util::task::TaskTracker;
 use transfer::Buffers;
 use transfer::frame::MAX_DATA;
@@ -17,9 +18,9 @@ use crate::blocks::memory::SharedMemoryLimit;
 use crate::blocks::policy_cache::DirectoryPolicyCache;
 use crate::blocks::preallocated::SpareBlockPool;
 use crate::boxed;
-use crate::metadata::Metadata;
 use crate::metadata::credentials::NamenodeConnector;
 use crate::metadata::login::Login;
+use crate::metadata::{Metadata, NO_DEADLINE, Scope};
 use crate::model::attributes::Defaults;
 use crate::model::config::{Config, User};
 use crate::model::error::{Error, Fault};
@@ -197,12 +198,12 @@ impl Client {
         self.with_principal(wire::principal(&user), user)
     }
 
-    pub(crate) fn with_principal(&self, principal: proto::v1::Principal, user: User) -> Self {
+    pub(crate) fn with_principal(&self, principal: v1::Principal, user: User) -> Self {
         self.with_parts(self.0.metadata.acting_for(principal), Config { user, ..self.0.config.clone() })
     }
 
     /// Returns a client that shares this connection and session and relays the updates of a gateway's client.
-    pub(crate) fn relaying(&self, relay: Option<proto::v1::Relay>) -> Self {
+    pub(crate) fn relaying(&self, relay: Option<v1::Relay>) -> Self {
         self.with_parts(self.0.metadata.relaying(relay), self.0.config.clone())
     }
 
@@ -218,6 +219,17 @@ impl Client {
     /// [`Code::SessionExpired`](types::Code::SessionExpired).
     pub fn under_session(&self, session: SessionId) -> Self {
         self.with_parts(self.0.metadata.under_session(session), self.0.config.clone())
+    }
+
+    /// Gives up something that a session holds, in the background. It has no timeout, because the session may outlive an
+    /// outage of the namenodes.
+    pub(crate) fn release(&self, op: v1::op::Kind, session: SessionId) -> JoinHandle<()> {
+        let client = self.with_op_timeout(NO_DEADLINE);
+        self.0.tasks.spawn(async move {
+            if let Err(fault) = client.0.metadata.call(op, Scope::Lease(session)).await {
+                tracing::debug!(%fault, "cannot release a block or an unnamed file; it is released when the session ends");
+            }
+        })
     }
 
     /// Returns a client that shares this connection and creates everything in another storage class.
@@ -249,8 +261,8 @@ impl Client {
     }
 
     /// Returns the layout of a file that this handle creates.
-    pub(crate) fn wire_layout(&self, options: &CreateOptions) -> proto::v1::Layout {
-        proto::v1::Layout {
+    pub(crate) fn wire_layout(&self, options: &CreateOptions) -> v1::Layout {
+        v1::Layout {
             replication: options.replication.map_or(0, u32::from),
             block_size: options.block_size.map_or(0, ByteSize::get),
             storage_class: self.wire_class(),

@@ -117,10 +117,7 @@ impl UnnamedFile {
 
     pub(crate) async fn abandon(&self) {
         let abandon = Op::Abandon(v1::Abandon { inode: self.file.inode.get() });
-        if let Err(fault) = self.client.0.metadata.call(abandon, Scope::Lease(self.session)).await {
-            let inode = self.file.inode;
-            tracing::debug!(%inode, %fault, "cannot abandon an unnamed file; it is discarded when the session ends");
-        }
+        tokio::time::timeout(self.client.0.config.op_timeout, self.client.release(abandon, self.session)).await.ok();
     }
 }
 

@@ -154,17 +154,14 @@ impl FileTask {
     /// `fault`.
     pub(super) async fn run(mut self, mut commands: mpsc::Receiver<WriterCommand>, fault: Arc<OnceLock<Fault>>) {
         match self.serve(&mut commands).await {
-            Ok(Some(reply_sender)) => {
-                self.abort().await;
-                reply_sender.send(()).ok();
-            }
+            Ok(Some(reply_sender)) => self.abort(Some(reply_sender)).await,
             Ok(None) => {}
             Err(error) => {
                 fault.set(self.root_cause(error).await).expect("the fault is set only once");
                 // Closing the channel reports the failure to the handle before the cleanup.
                 drop(commands);
                 self.pending_flushes.clear();
-                self.abort().await;
+                self.abort(None).await;
             }
         }
     }

@@ -13,7 +13,6 @@ use proto::v1;
 use proto::v1::op::Kind as Op;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
-use tracing::debug;
 use types::{Code, NodeId, SessionId};
 
 use super::allocation::{PLACEMENT_TIMEOUT, allocate};
@@ -75,15 +74,8 @@ impl Drop for AllocatedBlock {
         if self.is_committed || tokio::runtime::Handle::try_current().is_err() {
             return;
         }
-        let client = self.client.clone();
-        let block = self.new.block;
-        let session = self.session;
-        let release = Op::ReleaseBlocks(v1::ReleaseBlocks { blocks: vec![block.into()] });
-        self.client.0.tasks.spawn(async move {
-            if let Err(fault) = client.0.metadata.call(release, Scope::Lease(session)).await {
-                debug!(%block, %fault, "cannot release a preallocated block; it is released when the session ends");
-            }
-        });
+        let release = Op::ReleaseBlocks(v1::ReleaseBlocks { blocks: vec![self.new.block.into()] });
+        self.client.release(release, self.session);
     }
 }
 

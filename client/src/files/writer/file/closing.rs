@@ -1,16 +1,19 @@
 //! Ends the task of a writer: publishes its file, or releases it after a failure.
 
+use std::pin::pin;
+
 use proto::v1;
 use proto::v1::op::Kind as Op;
+use tokio::sync::oneshot;
 use tracing::warn;
-use types::{ByteSize, Code, Timestamp};
+use types::{BlockId, ByteSize, Code, Timestamp};
 
 use super::{FileNaming, FileTask};
 use crate::blocks::cipher::WritableBlock;
 use crate::files::writer::closed_file::{CloseMode, ClosedFile, StoredPart};
 use crate::files::writer::pipeline::Pipeline;
 use crate::files::writer::recovery;
-use crate::metadata::{Metadata, OPEN_FILES_LEVEL, Scope};
+use crate::metadata::{Metadata, NO_DEADLINE, OPEN_FILES_LEVEL, Scope};
 use crate::model::attributes::Attributes;
 use crate::model::error::Fault;
 use crate::model::wire;
@@ -96,19 +99,33 @@ impl FileTask {
         }
     }
 
-    /// Aborts the write and releases the lease.
+    /// Aborts the write and releases the lease, however long the namenodes are unavailable: the session may outlive an
+    /// outage, and would keep the file open. `done` is notified at the end, or after `op_timeout`.
     ///
     /// An unnamed file is discarded. A named file keeps its complete blocks, and the current one if it can be finished.
-    pub(super) async fn abort(&mut self) {
-        let outcome = if !matches!(self.naming, FileNaming::Named) {
-            self.pipeline = None;
-            self.call(Op::Abandon(v1::Abandon { inode: self.settings.inode.get() })).await.map(|_| ())
-        } else {
-            self.close_early().await
+    pub(super) async fn abort(&mut self, done: Option<oneshot::Sender<()>>) {
+        let (inode, timeout) = (self.settings.inode, self.client.0.config.op_timeout);
+        self.client = self.client.with_op_timeout(NO_DEADLINE);
+        let mut release = pin!(self.release());
+        let timely_outcome = tokio::time::timeout(timeout, &mut release).await;
+        if let Some(done) = done {
+            done.send(()).ok();
+        }
+        let outcome = match timely_outcome {
+            Ok(outcome) => outcome,
+            Err(_) => release.await,
         };
         if let Err(fault) = outcome {
-            warn!(inode = %self.settings.inode, %fault, "cannot abandon a file; its lease ends with the session");
+            warn!(%inode, %fault, "cannot abandon a file; its lease ends with the session");
         }
+    }
+
+    async fn release(&mut self) -> Result<(), Fault> {
+        if matches!(self.naming, FileNaming::Named) {
+            return self.close_early().await;
+        }
+        self.pipeline = None;
+        self.call(Op::Abandon(v1::Abandon { inode: self.settings.inode.get() })).await.map(drop)
     }
 
     async fn close_early(&mut self) -> Result<(), Fault> {
@@ -118,18 +135,25 @@ impl FileTask {
             self.pipeline = None;
             let Some(block) = block else { return Err(fault) };
             // A block with bytes that are visible to readers must not be abandoned.
-            if self.committed_length > 0 {
+            if self.committed_length > 0 || !self.abandon_if_invisible(block).await? {
                 if !self.client.0.metadata.has_level(OPEN_FILES_LEVEL).await {
                     return Err(fault);
                 }
                 return self.call(Op::HandOverBlock(v1::HandOverBlock { block: Some(block.into()) })).await.map(drop);
             }
-            self.abandon_block(block).await?;
         }
         self.commit_under_replicated().await?;
         match self.complete(self.previous.clone()).await {
             Err(fault) if fault.code() == Code::QuotaExceeded => self.close_without_last_block(fault).await,
             result => result.map(drop),
+        }
+    }
+
+    /// Returns false if the block has visible bytes, from a flush that was applied after it had timed out.
+    async fn abandon_if_invisible(&mut self, block: BlockId) -> Result<bool, Fault> {
+        match self.abandon_block(block).await {
+            Err(fault) if fault.code() == Code::InvalidArgument => Ok(false),
+            result => result.map(|()| true),
         }
     }
 
