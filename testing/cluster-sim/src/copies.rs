@@ -28,9 +28,10 @@ pub(crate) struct Copies {
 
 #[derive(Debug, Default)]
 struct CopyState {
-    /// The disks of the datanodes. There are none once copies cannot be counted.
+    /// The disks of the datanodes. There are none if copies cannot be counted.
     disks: Vec<(Host, Disk)>,
     marks: Vec<Mark>,
+    has_loss: bool,
 }
 
 /// The end of a synced write.
@@ -80,9 +81,9 @@ impl Copies {
         }
     }
 
-    /// Ends the counting, because a fault is about to destroy data or the files are removed.
-    pub(crate) fn stop(&self) {
-        *self.state.lock() = CopyState::default();
+    /// Records that a fault is about to destroy data, which excuses missing copies until the cluster reports health.
+    pub(crate) fn note_loss(&self) {
+        self.state.lock().has_loss = true;
     }
 
     /// Checks that the write `id`, which has just been synced, is on enough disks.
@@ -94,7 +95,7 @@ impl Copies {
         let samples = [end - 2 * SAMPLE, end - SAMPLE].map(|start| payload::bytes(id, start..start + SAMPLE));
         let mut mark = Mark { file, end, samples, holders: BTreeSet::new() };
         let mut files = mark.find(&state.disks);
-        if hosts_of(&files).len() < SYNCED_COPIES {
+        if hosts_of(&files).len() < SYNCED_COPIES && !state.has_loss {
             return Err(mark.failure(&hosts_of(&files), "after a sync"));
         }
         debug!("copies are counted");
@@ -111,7 +112,7 @@ impl Copies {
     /// Checks that no replica has disappeared before its replacement exists.
     pub(crate) fn check(&self) -> Result<(), Failure> {
         let wanted = if self.plan.cluster.is_highest_level() { WANTED_COPIES } else { SYNCED_COPIES };
-        let CopyState { disks, marks } = &mut *self.state.lock();
+        let CopyState { disks, marks, has_loss: false } = &mut *self.state.lock() else { return Ok(()) };
         for mark in marks {
             let hosts = hosts_of(&mark.find(disks));
             if let Some(former) = mark.holders.difference(&hosts).next().filter(|_| hosts.len() < wanted) {
@@ -120,5 +121,14 @@ impl Copies {
             mark.holders.retain(|host| hosts.contains(host));
         }
         Ok(())
+    }
+
+    /// Checks the claim of `status` that the cluster is healthy.
+    pub(crate) fn check_healthy(&self) -> Result<(), Failure> {
+        let state = self.state.lock();
+        state.marks.iter().try_for_each(|mark| match hosts_of(&mark.find(&state.disks)) {
+            hosts if hosts.len() < WANTED_COPIES => Err(mark.failure(&hosts, "in a healthy cluster")),
+            _ => Ok(()),
+        })
     }
 }

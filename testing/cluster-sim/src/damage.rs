@@ -1,5 +1,6 @@
 //! Destroys data on the disks of datanodes. The layout is that of docs/formats/replica.md.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt as _;
@@ -14,6 +15,7 @@ const COMPLETE_REPLICAS: &str = "final";
 const CONTAINERS: &str = "containers";
 const OPEN_REPLICAS: &str = "writing";
 const REPLICA_MAGIC: &[u8] = b"AshlarRp";
+const BLOCK_OFFSET: usize = 32;
 const LENGTH_OFFSET: usize = 72;
 /// The size of a chunk, and of the header of a replica.
 const CHUNK: usize = 4096;
@@ -39,51 +41,69 @@ fn tree(path: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-/// Inverts the bytes at the offsets that `choose` returns for the content of each file in a directory of the volume.
-fn invert(machine: &Machine, directory: &str, mut choose: impl FnMut(&[u8]) -> Vec<usize>) {
-    machine.note_disk_fault();
+/// Calls `visit` with the path and the content of each file in a directory of the volume.
+fn visit_files(machine: &Machine, directory: &str, mut visit: impl FnMut(&Path, &[u8])) {
     let result = disk_of(machine).alter(|root| {
-        tree(&root.join(directory))?.iter().filter(|path| path.is_file()).try_for_each(|path| {
-            let (bytes, file) = (fs::read(path)?, File::options().write(true).open(path)?);
-            choose(&bytes).into_iter().try_for_each(|offset| file.write_all_at(&[!bytes[offset]], offset as u64))
-        })
+        let mut files = tree(&root.join(directory))?.into_iter().filter(|path| path.is_file());
+        files.try_for_each(|path| fs::read(&path).map(|bytes| visit(&path, &bytes)))
     });
-    result.expect("the files can be changed");
+    result.expect("the files can be read");
+}
+
+fn invert_byte(path: &Path, offset: usize) {
+    let (mut byte, file) = ([0], File::options().read(true).write(true).open(path).expect("the file can be opened"));
+    let result =
+        file.read_exact_at(&mut byte, offset as u64).and_then(|()| file.write_all_at(&[!byte[0]], offset as u64));
+    result.expect("the file can be changed");
 }
 
 /// Changes any byte in about half of the files with replicas.
 pub(crate) fn flip_bytes(machine: &Machine, random: &mut Random) {
+    machine.note_disk_fault();
     for directory in [COMPLETE_REPLICAS, CONTAINERS, OPEN_REPLICAS] {
-        invert(machine, directory, |bytes| {
-            let last = bytes.iter().rposition(|&byte| byte != 0).filter(|_| random.one_in(2));
-            Vec::from_iter(last.map(|last| random.below(last + 1)))
+        visit_files(machine, directory, |path, bytes| {
+            if let Some(last) = bytes.iter().rposition(|&byte| byte != 0).filter(|_| random.one_in(2)) {
+                invert_byte(path, random.below(last + 1));
+            }
         });
     }
 }
 
-/// Damages one chunk of most complete replicas. Each datanode has its own chunk numbers, so the other copies stay intact.
+/// Damages all three replicas of the blocks with several chunks, so that one chunk is intact in only one replica.
 pub(crate) fn rot(datanodes: &[Machine], random: &mut Random) {
-    for (index, machine) in datanodes.iter().enumerate() {
-        let mut choose = |length: usize| {
-            let chunks: Vec<_> = (index..length.div_ceil(CHUNK)).step_by(datanodes.len()).collect();
-            (!chunks.is_empty() && !random.one_in(8)).then(|| random.choose(&chunks) * CHUNK)
+    // For each block, generation and length: the disk, the file and the offset of the data of each replica.
+    let mut blocks = BTreeMap::<_, Vec<_>>::new();
+    for machine in datanodes {
+        let mut add = |block, path: &Path, start| {
+            blocks.entry(block).or_default().push((disk_of(machine), path.to_owned(), start))
         };
-        invert(machine, COMPLETE_REPLICAS, |bytes| {
-            Vec::from_iter(
-                replica_length(bytes).and_then(|length| Some(bytes.len().checked_sub(length)? + choose(length)?)),
-            )
+        visit_files(machine, COMPLETE_REPLICAS, |path, bytes| {
+            if let Some(block @ (_, length)) = parse_header(bytes).filter(|&(_, length)| length < bytes.len()) {
+                add(block, path, bytes.len() - length);
+            }
         });
-        invert(machine, CONTAINERS, |bytes| {
-            let damage = |record: usize| Some(record + CHUNK + choose(replica_length(&bytes[record..])?)?);
-            (0..bytes.len()).step_by(CHUNK).filter_map(damage).filter(|&offset| offset < bytes.len()).collect()
+        visit_files(machine, CONTAINERS, |path, bytes| {
+            let records =
+                (0..bytes.len()).step_by(CHUNK).filter_map(|start| Some((parse_header(&bytes[start..])?, start)));
+            records.for_each(|(block, start)| add(block, path, start + CHUNK));
         });
+    }
+    for ((_, length), replicas) in
+        blocks.into_iter().filter(|((_, length), replicas)| *length > CHUNK && replicas.len() == 3)
+    {
+        let chunks = length.div_ceil(CHUNK);
+        let (keeper, rare_chunk) = (random.below(replicas.len()), random.below(chunks));
+        for (index, (disk, path, start)) in replicas.into_iter().enumerate() {
+            let chunk = (rare_chunk + usize::from(index == keeper)) % chunks;
+            disk.alter(|_| invert_byte(&path, start + chunk * CHUNK));
+        }
     }
 }
 
-/// Returns the length of the data, if `bytes` begin with the header of a replica.
-fn replica_length(bytes: &[u8]) -> Option<usize> {
-    let length = bytes.get(LENGTH_OFFSET..)?.first_chunk().filter(|_| bytes.starts_with(REPLICA_MAGIC))?;
-    Some(u64::from_le_bytes(*length) as usize)
+/// Returns the block with its generation, and its length, if `bytes` begin with the header of a replica.
+fn parse_header(bytes: &[u8]) -> Option<([u8; 24], usize)> {
+    let header = bytes.get(..CHUNK).filter(|header| header.starts_with(REPLICA_MAGIC))?;
+    Some((*header[BLOCK_OFFSET..].first_chunk()?, u64::from_le_bytes(*header[LENGTH_OFFSET..].first_chunk()?) as usize))
 }
 
 /// All that a disk has held at one moment.

@@ -17,6 +17,7 @@ use crate::reach;
 const OWN_CRATE: &str = "cluster_sim";
 const PRODUCT_CRATES: [&str; 7] = ["client", "consensus", "datanode", "fuse_mount", "namenode", "tls", "write_back"];
 const NEW_LEADER: &str = "became leader; starting background tasks";
+const DELETION: &str = "replica deleted";
 
 #[derive(Debug, Default)]
 pub(crate) struct Events(Mutex<EventState>);
@@ -29,6 +30,7 @@ struct EventState {
     /// The faults that wait.
     waiting: Vec<(Trigger, mpsc::Sender<Host>)>,
     leader: Option<Host>,
+    deletions: Option<mpsc::Sender<()>>,
 }
 
 impl Events {
@@ -44,15 +46,18 @@ impl Events {
     pub(crate) fn await_trigger(&self, trigger: Trigger, timeout: Duration) -> Option<Host> {
         let (sender, receiver) = mpsc::channel();
         self.0.lock().waiting.push((trigger, sender));
-        let host = receiver.recv_timeout(timeout).ok()?;
-        if let Trigger::Change(delay) = trigger {
-            std::thread::sleep(Duration::from_micros(delay));
-        }
-        Some(host)
+        receiver.recv_timeout(timeout).ok()
+    }
+
+    /// Returns a channel that receives a message whenever a datanode has deleted a replica.
+    pub(crate) fn deletions(&self) -> mpsc::Receiver<()> {
+        let (sender, receiver) = mpsc::channel();
+        self.0.lock().deletions = Some(sender);
+        receiver
     }
 
     pub(crate) fn note_change(&self) {
-        self.fire(|trigger| matches!(trigger, Trigger::Change(_)));
+        self.fire(|trigger| matches!(trigger, Trigger::Change(_) | Trigger::Commit(_)));
     }
 
     fn fire(&self, is_met: impl Fn(Trigger) -> bool) {
@@ -85,7 +90,9 @@ impl Events {
         if message == NEW_LEADER {
             state.leader = Some(host);
         }
+        let deletions = state.deletions.clone().filter(|_| message == DELETION);
         drop(state);
+        deletions.into_iter().for_each(|sender| sender.send(()).expect("the receiver never ends"));
         self.fire(|trigger| can_trigger && matches!(trigger, Trigger::Event(limit) if count <= limit));
     }
 }

@@ -12,7 +12,7 @@ use crate::cluster::Cluster;
 use crate::damage;
 use crate::machine::{Ending, Machine, Role};
 use crate::operator::Operator;
-use crate::plan::{Fault, FaultKind, Procedure};
+use crate::plan::{Fault, FaultKind, Target, Trigger};
 
 /// The timeout of a trigger. The fault then begins without it.
 const TRIGGER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -33,16 +33,8 @@ pub(crate) struct Injector<'a> {
 struct InjectorState {
     active: usize,
     calm_from: Duration,
-    loss: Option<Loss>,
-}
-
-/// The data that a run destroys. It has only one kind, because synced bytes are promised on two disks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Loss {
-    /// Anything on one datanode, any number of times.
-    Datanode(Host),
-    /// One copy of any chunk, once.
-    Chunks,
+    /// The only datanode that may lose data: synced bytes are promised on two disks.
+    victim: Option<Host>,
 }
 
 impl<'a> Injector<'a> {
@@ -54,7 +46,7 @@ impl<'a> Injector<'a> {
     pub(crate) fn inject(&self, fault: Fault) {
         let world = self.cluster.world;
         sleep((self.start + Duration::from_millis(fault.at)).saturating_sub(virtual_os::now()));
-        let source = fault.trigger.and_then(|trigger| world.events.await_trigger(trigger, TRIGGER_TIMEOUT));
+        let source = fault.trigger.and_then(|trigger| self.await_trigger(trigger));
         let Some(machine) = self.cluster.resolve(fault.target, source) else { return };
         let is_calm = {
             let mut state = self.state.lock();
@@ -70,6 +62,20 @@ impl<'a> Injector<'a> {
         let mut state = self.state.lock();
         state.active -= 1;
         state.calm_from = virtual_os::now() + RECOVERY_TIME;
+    }
+
+    /// Returns the host that has caused the trigger.
+    fn await_trigger(&self, trigger: Trigger) -> Option<Host> {
+        let host = self.cluster.world.events.await_trigger(trigger, TRIGGER_TIMEOUT)?;
+        match trigger {
+            Trigger::Event(_) => {}
+            Trigger::Change(delay) => sleep(Duration::from_micros(delay)),
+            Trigger::Commit(count) => {
+                let disk = self.cluster.resolve(Target::Leader, None)?.disk?;
+                (0..count).for_each(|_| disk.await_sync(TRIGGER_TIMEOUT));
+            }
+        }
+        Some(host)
     }
 
     /// Returns whether the manual promises that no call fails if this is the only fault.
@@ -120,6 +126,11 @@ impl<'a> Injector<'a> {
                     (faults.good_reads, faults.failing_reads) = (good_reads, is_on.into())
                 });
             }
+            FaultKind::FailedFirstReads => {
+                machine.hold(Ending::Kill);
+                machine.release();
+                disk_fault(machine, time, |faults, is_on| faults.fails_first_reads = is_on);
+            }
             FaultKind::FailedSync => disk_fault(machine, time, |faults, is_on| faults.failing_syncs = is_on.into()),
             FaultKind::DamagedDisk if self.claim_victim(machine) => {
                 damage::flip_bytes(machine, &mut Random::new(fault.at, "damage"))
@@ -138,29 +149,18 @@ impl<'a> Injector<'a> {
                 image.restore(machine);
                 machine.release();
             }
-            FaultKind::Rot if self.claim_chunks() => {
-                debug!("fault: Rot");
-                damage::rot(&self.cluster.datanodes, &mut Random::new(fault.at, "rot"));
-            }
-            FaultKind::DamagedDisk | FaultKind::LostDisk | FaultKind::RolledBackDisk | FaultKind::Rot => {}
+            FaultKind::DamagedDisk | FaultKind::LostDisk | FaultKind::RolledBackDisk => {}
             FaultKind::Operator(procedure) => self.operator.follow(procedure, machine, time),
         }
     }
 
     fn claim_victim(&self, machine: &Machine) -> bool {
-        matches!(machine.role, Role::Datanode(_)) && self.claim(Loss::Datanode(machine.host))
-    }
-
-    /// The chunks of one row of a stripe have different numbers in their blocks, and lower levels cannot replace a
-    /// damaged replica in place.
-    fn claim_chunks(&self) -> bool {
-        let (plan, is_first) = (self.cluster.world.plan, self.state.lock().loss.is_none());
-        is_first && plan.cluster.is_highest_level() && !plan.follows(Procedure::ErasureCode) && self.claim(Loss::Chunks)
-    }
-
-    fn claim(&self, loss: Loss) -> bool {
-        self.cluster.world.copies.stop();
-        *self.state.lock().loss.get_or_insert(loss) == loss
+        let is_victim = matches!(machine.role, Role::Datanode(_))
+            && *self.state.lock().victim.get_or_insert(machine.host) == machine.host;
+        if is_victim {
+            self.cluster.world.copies.note_loss();
+        }
+        is_victim
     }
 }
 

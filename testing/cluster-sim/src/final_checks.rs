@@ -2,26 +2,30 @@
 
 use std::sync::atomic::Ordering;
 use std::sync::mpsc;
+use std::thread::sleep;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Result, ensure};
 use client::{Bytes, CreateOptions, Liveness};
+use futures::future::try_join_all;
 use tracing::{debug, trace};
 use virtual_os::{Host, Random};
 
 use crate::cluster::Cluster;
-use crate::damage::replace_disk;
+use crate::damage;
 use crate::history::payload;
 use crate::machine::{Ending, Machine};
 use crate::operator::{Operator, wait_until};
 use crate::outcome::{Failure, Oracle};
-use crate::workloads::read_whole;
+use crate::workloads::{BURST_READS, read_whole};
 use crate::world::path_of;
 
 /// The time for each step of the recovery. It covers a call that times out, the expiry of a session, and repair.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(240);
 /// The number of datanodes whose loss a healthy cluster survives, with three replicas or with any code of `auto`.
 const TOLERATED_LOSSES: usize = 2;
+/// The time in which a new leader begins to delete, and acts on a report of damage.
+const REPAIR_TIME: Duration = Duration::from_secs(20);
 /// The difference up to which the clocks of two machines agree.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(60);
 
@@ -45,6 +49,7 @@ impl FinalChecks<'_> {
         wait_until(RECOVERY_TIMEOUT, || self.check_programs_finished()).map_err(liveness)?;
         history.check()?;
         self.await_health().map_err(liveness)?;
+        self.cluster.world.copies.check_healthy()?;
         self.read_all().map_err(liveness)?;
         history.check()?;
         self.check_time().map_err(|error| Oracle::Time.failure(format!("{error:#}")))?;
@@ -52,11 +57,22 @@ impl FinalChecks<'_> {
         {
             self.check_latency(datanode.host).map_err(|error| Oracle::Latency.failure(format!("{error:#}")))?;
         }
+        if self.cluster.world.plan.bursts {
+            self.operator
+                .runtime
+                .block_on(self.check_burst())
+                .map_err(|error| Oracle::Availability.failure(format!("{error:#}")))?;
+        }
         let blocks = self.await_health().map_err(liveness)?;
-        let lost = self.destroy_disks(&blocks);
+        let rots = self.cluster.world.plan.rots;
+        let lost = if rots { self.rot().map_err(liveness)? } else { self.destroy_disks(&blocks) };
         let redundancy = |problem: String| Oracle::Redundancy.failure(format!("after the loss of {lost}: {problem}"));
         self.read_all().map_err(|error| redundancy(format!("{error:#}")))?;
         history.check().map_err(|failure| redundancy(failure.message))?;
+        if rots {
+            self.await_health().map_err(|error| redundancy(format!("{error:#}")))?;
+            debug!("last copies are checked");
+        }
         if self.cluster.world.plan.removes_all {
             self.check_garbage().map_err(|error| Oracle::Garbage.failure(format!("{error:#}")))?;
         }
@@ -123,6 +139,17 @@ impl FinalChecks<'_> {
         Ok(())
     }
 
+    /// Checks that all reads of a burst succeed.
+    async fn check_burst(&self) -> Result<()> {
+        let (client, path) = (&self.operator.client, path_of("burst"));
+        let bytes = Bytes::from(payload::bytes(0, 0..self.cluster.world.plan.cluster.inline_kib << 10));
+        client.put(path.clone(), bytes.clone(), CreateOptions::default()).await?;
+        let read = async |_| client.open(path.clone()).await?.bytes_at(0, bytes.len()).await;
+        let contents = try_join_all((0..BURST_READS).map(&read)).await?;
+        ensure!(contents.iter().all(|content| *content == bytes), "a read of a burst returns other bytes");
+        Ok(())
+    }
+
     /// Checks that a writer which cannot reach one datanode regains its speed.
     fn check_latency(&self, unreachable: Host) -> Result<()> {
         let (world, host) = (self.cluster.world, Host::new("writer"));
@@ -146,6 +173,21 @@ impl FinalChecks<'_> {
         Ok(())
     }
 
+    /// Damages all replicas, and lets the cluster act on the damage of one datanode while the rest is unknown. Returns what is lost.
+    fn rot(&self) -> Result<String> {
+        let Cluster { world, datanodes, .. } = self.cluster;
+        trace!("REPLICAS ROT");
+        world.is_rough.store(true, Ordering::Relaxed);
+        world.copies.note_loss();
+        // A leader would trust the replicas that it has just verified.
+        self.cluster.machines().for_each(|machine| machine.hold(Ending::Kill));
+        damage::rot(datanodes, &mut Random::new(world.plan.schedule, "rot"));
+        self.cluster.servers().for_each(Machine::release);
+        wait_until(RECOVERY_TIMEOUT, || self.operator.scrub(&datanodes[0]))?;
+        sleep(REPAIR_TIME);
+        Ok("chunks in all replicas".to_owned())
+    }
+
     /// Ends all processes, and destroys the disks that the block with the fewest replicas needs. Returns their names.
     fn destroy_disks(&self, blocks: &[Vec<String>]) -> String {
         let Cluster { world, datanodes, .. } = self.cluster;
@@ -160,12 +202,12 @@ impl FinalChecks<'_> {
         let names = lost.iter().map(|machine| machine.host.name()).collect::<Vec<_>>().join(" and ");
         trace!(names, "DISKS ARE DESTROYED");
         world.is_rough.store(true, Ordering::Relaxed);
-        world.copies.stop();
-        // Bytes that a stream has only flushed need not survive a power cut, and recovery would wait for the lost disks.
+        world.copies.note_loss();
+        // The last bytes of an open stream are promised on two disks only, and recovery would wait for the lost ones.
         let has_streams = world.plan.files().iter().any(|file| file.workload.has_stream());
         let ending = if world.plan.cuts_power() && !has_streams { Ending::PowerCut } else { Ending::Kill };
         self.cluster.machines().for_each(|machine| machine.hold(ending));
-        lost.into_iter().for_each(replace_disk);
+        lost.into_iter().for_each(damage::replace_disk);
         self.cluster.servers().for_each(Machine::release);
         names
     }

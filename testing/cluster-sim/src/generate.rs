@@ -12,7 +12,19 @@ const YEAR: i64 = 365 * 86_400;
 
 pub(crate) fn plan(seed: u64) -> Plan {
     let random = &mut Random::new(seed, "plan");
-    let duration = random.choose(&[30_000, 60_000, 90_000]);
+    let focus = random.choose(&[
+        Focus::Clients,
+        Focus::Clients,
+        Focus::Servers,
+        Focus::Datanodes,
+        Focus::Disks,
+        Focus::Everything,
+    ]);
+    let duration = match focus {
+        // Each fault of a client must outlast a session, and idle time costs little.
+        Focus::Clients => random.choose(&[90_000, 240_000]),
+        _ => random.choose(&[30_000, 60_000, 90_000]),
+    };
     let machines = MachineSetup {
         preempt_one_in: random.choose(&[0, 2, 8, 32]),
         stall_one_in: random.choose(&[0, 200, 2000]),
@@ -22,7 +34,7 @@ pub(crate) fn plan(seed: u64) -> Plan {
     };
     let cluster = ClusterSetup {
         namenodes: random.choose(&[1, 3, 3]),
-        datanodes: random.choose(&[3, 4, 4, 5, 6]),
+        datanodes: random.choose(&[3, 3, 4, 4, 5, 6]),
         racks: random.choose(&[1, 1, 2, 3]),
         block_kib: random.choose(&[64, 256, 4096]),
         inline_kib: random.choose(&[0, 16, 16]),
@@ -34,8 +46,13 @@ pub(crate) fn plan(seed: u64) -> Plan {
         connections: random.choose(&[16, 1024, 1024]),
         level: ClusterLevel::HIGHEST.get() - u32::from(random.one_in(8)),
     };
-    let mounts_one_in = random.choose(&[0, 1, 1, 2, 2]);
-    let clients: Vec<_> = (0..random.within(2..=4)).map(|_| client(random, mounts_one_in)).collect();
+    let mounts_one_in = match focus {
+        Focus::Clients => random.choose(&[1, 1, 2]),
+        // Only the library keeps blocks open for long.
+        Focus::Datanodes => random.choose(&[0, 0, 2]),
+        Focus::Servers | Focus::Disks | Focus::Everything => random.choose(&[0, 1, 2, 2]),
+    };
+    let clients: Vec<_> = (0..random.choose(&[1, 2, 2, 3, 3, 4])).map(|_| client(random, mounts_one_in)).collect();
     let mut plan = Plan {
         schedule: seed,
         duration,
@@ -46,14 +63,18 @@ pub(crate) fn plan(seed: u64) -> Plan {
         faults: Vec::new(),
         unreachable: Some(random.below(cluster.datanodes))
             .filter(|&index| random.one_in(5) && is_spare(cluster, index)),
+        bursts: random.one_in(10),
+        rots: false,
         removes_all: random.one_in(5),
     };
     plan.programs = programs(random, &plan);
-    plan.faults = if random.one_in(5) { tolerable_faults(random, &plan) } else { faults(random, &plan) };
+    plan.faults = if random.one_in(5) { tolerable_faults(random, &plan) } else { faults(random, &plan, focus) };
     if !cluster.is_highest_level() {
         let (at, kind) = (random.within(0..=duration), FaultKind::Operator(Procedure::Finalize));
         plan.faults.push(Fault { at, trigger: trigger(random), kind, target: Target::Leader, lasts: 0 });
     }
+    // The rows of a stripe would lose more chunks than its code tolerates.
+    plan.rots = random.one_in(4) && !plan.follows(Procedure::ErasureCode);
     plan.faults.sort_by_key(|fault| fault.at);
     plan
 }
@@ -65,11 +86,12 @@ const fn is_spare(cluster: ClusterSetup, index: usize) -> bool {
 
 fn client(random: &mut Random, mounts_one_in: usize) -> ClientSetup {
     let mount = random.one_in(mounts_one_in).then(|| MountSetup {
-        deferred: random.one_in(3),
+        deferred: random.one_in(2),
         keeper: random.one_in(2),
         attr_timeout_s: random.choose(&[1, 60, 60]),
+        notification_ms: random.choose(&[0, 2, 20]),
     });
-    ClientSetup { timeout_s: random.choose(&[5, 5, 60]), mount }
+    ClientSetup { timeout_s: random.choose(&[5, 60]), mount }
 }
 
 fn programs(random: &mut Random, plan: &Plan) -> Vec<Program> {
@@ -125,6 +147,7 @@ fn procedure(random: &mut Random) -> FaultKind {
 enum Focus {
     Clients,
     Servers,
+    Datanodes,
     Disks,
     Everything,
 }
@@ -154,8 +177,8 @@ fn host_fault(random: &mut Random, plan: &Plan) -> FaultKind {
 
 fn disk_fault(random: &mut Random) -> FaultKind {
     use FaultKind::{
-        Blackout, DamagedDisk, FailedRead, FailedReadAtStart, FailedSync, FullDisk, HungDisk, LostDisk, RolledBackDisk,
-        Rot, SlowDisk,
+        Blackout, DamagedDisk, FailedFirstReads, FailedRead, FailedReadAtStart, FailedSync, FullDisk, HungDisk,
+        LostDisk, RolledBackDisk, SlowDisk,
     };
     let at_start = FailedReadAtStart(random.below(12) as u32);
     random.choose(&[
@@ -163,23 +186,24 @@ fn disk_fault(random: &mut Random) -> FaultKind {
         DamagedDisk,
         FailedRead,
         at_start,
+        FailedFirstReads,
         FailedSync,
         FullDisk,
         HungDisk,
         LostDisk,
         RolledBackDisk,
-        Rot,
         SlowDisk,
     ])
 }
 
 fn kind(random: &mut Random, plan: &Plan, focus: Focus) -> FaultKind {
     match (focus, random.below(12)) {
-        (Focus::Clients, _) | (Focus::Disks, 0 | 1) | (Focus::Servers | Focus::Everything, 0..=5) => {
-            host_fault(random, plan)
-        }
+        (Focus::Clients, _)
+        | (Focus::Datanodes, 0..=5 | 9)
+        | (Focus::Disks, 0 | 1)
+        | (Focus::Servers | Focus::Everything, 0..=5) => host_fault(random, plan),
         (Focus::Disks, _) | (_, 6 | 7) => disk_fault(random),
-        (_, 8) => FaultKind::Stop,
+        (_, 8) => random.choose(&[FaultKind::Stop, FaultKind::FailedFirstReads]),
         (_, 9) => FaultKind::ClockJump(random.choose(&[-86_400, -300, 300, YEAR])),
         _ => procedure(random),
     }
@@ -189,32 +213,42 @@ fn target(random: &mut Random, plan: &Plan, focus: Focus) -> Target {
     match focus {
         Focus::Clients => Target::Client(random.below(plan.clients.len())),
         Focus::Servers | Focus::Disks => server(random, plan),
+        Focus::Datanodes => Target::Datanode(random.below(plan.cluster.datanodes)),
         Focus::Everything => host(random, plan),
     }
 }
 
 fn trigger(random: &mut Random) -> Option<Trigger> {
     let longest_delay = random.choose(&[0, 500, 5000, 20_000]);
-    let triggers = [Trigger::Event(random.choose(&[1, 3, 10, 100])), Trigger::Change(random.within(0..=longest_delay))];
-    (!random.one_in(3)).then(|| random.choose(&triggers))
+    let triggers = [
+        Trigger::Event(random.choose(&[1, 3, 10, 100])),
+        Trigger::Change(random.within(0..=longest_delay)),
+        Trigger::Commit(random.choose(&[1, 1, 2])),
+    ];
+    (!random.one_in(4)).then(|| random.choose(&triggers))
 }
 
-fn faults(random: &mut Random, plan: &Plan) -> Vec<Fault> {
-    let focus = random.choose(&[Focus::Clients, Focus::Clients, Focus::Servers, Focus::Disks, Focus::Everything]);
+fn faults(random: &mut Random, plan: &Plan, focus: Focus) -> Vec<Fault> {
     let kinds: Vec<_> = (0..random.within(1..=5)).map(|_| kind(random, plan, focus)).collect();
     let targets: Vec<_> = (0..random.within(2..=8)).map(|_| target(random, plan, focus)).collect();
-    let durations = [300, 3000, 12_000, 3 * plan.cluster.session_s * 1000, 40_000];
+    let session = plan.cluster.session_s * 1000;
+    let durations = match focus {
+        // Most of what can go wrong for a client begins with the end of its session.
+        Focus::Clients => [3000, 12_000, 3 * session, 3 * session, 3 * session],
+        _ => [300, 3000, 12_000, 3 * session, 40_000],
+    };
     // Many short faults find narrow windows, and a few long ones let timeouts pass.
-    let (count, durations) = match random.one_in(4) {
-        true => (random.within(30..=80), [20, 100, 1000]),
-        false => (random.within(2..=16), [(); 3].map(|()| random.choose(&durations))),
+    let (count, durations) = match focus {
+        _ if random.one_in(5) => (random.within(30..=80), [20, 100, 1000]),
+        Focus::Clients => (plan.duration / 8000, [(); 3].map(|()| random.choose(&durations))),
+        _ => (random.within(2..=16), [(); 3].map(|()| random.choose(&durations))),
     };
     let victim = random.below(plan.cluster.datanodes);
     let fault = |_| {
         let (kind, trigger) = (random.choose(&kinds), trigger(random));
         let target = match (kind, trigger, focus) {
             (FaultKind::DamagedDisk | FaultKind::LostDisk | FaultKind::RolledBackDisk, ..) => Target::Datanode(victim),
-            (_, Some(Trigger::Change(_)), Focus::Clients) => Target::Source,
+            (_, Some(Trigger::Change(_) | Trigger::Commit(_)), Focus::Clients) if !random.one_in(4) => Target::Source,
             (_, Some(Trigger::Event(_)), _) if random.one_in(2) => Target::Source,
             _ => random.choose(&targets),
         };

@@ -35,6 +35,11 @@ pub(crate) struct FuseKernel {
 }
 
 impl FuseKernel {
+    /// Returns whether a message of the daemon answers no request.
+    pub(crate) fn is_notification(message: &[u8]) -> bool {
+        long_at(message, 8) == 0
+    }
+
     /// Prepares for a new daemon, whose first request must be the handshake.
     pub(crate) fn expect_daemon(&self) {
         self.daemon_ended();

@@ -91,6 +91,15 @@ impl<'a> Operator<'a> {
         }
     }
 
+    pub(crate) fn scrub(&self, machine: &Machine) -> Result<()> {
+        let (node, pass) = (self.report_on(machine)?.node, virtual_os::now().as_micros() as u64);
+        ensure!(
+            !self.runtime.block_on(self.client.admin().scrub(Some(node), pass))?.is_empty(),
+            "{node} is not running"
+        );
+        Ok(())
+    }
+
     fn restart(&self, machine: &Machine) -> Result<()> {
         let (admin, config) = (self.client.admin(), self.cluster.world.client_config(TIMEOUT));
         let (namenodes, datanodes) = match machine.role {

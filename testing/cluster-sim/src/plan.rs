@@ -22,6 +22,12 @@ pub(crate) struct Plan {
     pub(crate) faults: Vec<Fault>,
     /// The datanode that a writer cannot reach while its latency is measured, after the other faults.
     pub(crate) unreachable: Option<usize>,
+    /// Whether a burst of requests follows the faults.
+    #[serde(default)]
+    pub(crate) bursts: bool,
+    /// Whether the last test damages all replicas of the blocks, instead of destroying two disks.
+    #[serde(default)]
+    pub(crate) rots: bool,
     /// Whether all files are removed at the end, after which no replica may remain.
     pub(crate) removes_all: bool,
 }
@@ -73,6 +79,9 @@ pub(crate) struct MountSetup {
     /// Whether programs outlive a killed daemon, and continue with its successor.
     pub(crate) keeper: bool,
     pub(crate) attr_timeout_s: u64,
+    /// The time that the kernel takes for an invalidation.
+    #[serde(default)]
+    pub(crate) notification_ms: u64,
 }
 
 /// A thread of a client that works on one file.
@@ -147,6 +156,8 @@ pub(crate) enum Trigger {
     Event(u32),
     /// This many microseconds after a program has begun a change.
     Change(u64),
+    /// A program has begun a change, and the leader then writes its log for this many times. A reply is thus in doubt.
+    Commit(u32),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -179,6 +190,8 @@ pub(crate) enum FaultKind {
     FailedRead,
     /// A server is killed, and one read fails when it starts, after this many good ones.
     FailedReadAtStart(u32),
+    /// A server is killed, and after its start the first read of each file fails.
+    FailedFirstReads,
     FailedSync,
     /// Some bytes of a datanode's replicas change.
     DamagedDisk,
@@ -186,8 +199,6 @@ pub(crate) enum FaultKind {
     LostDisk,
     /// The disk of a datanode is reset to its state at the start of the fault, as from the snapshot of a virtual machine.
     RolledBackDisk,
-    /// The complete replicas on all datanodes are damaged, but no chunk on more than one.
-    Rot,
     Operator(Procedure),
 }
 
@@ -269,10 +280,22 @@ impl fmt::Display for Plan {
         fn list(items: &[impl Serialize]) -> String {
             items.iter().map(|item| format!("\n  {}", line(item))).collect::<Vec<_>>().join(",")
         }
-        let Self { schedule, duration, machines, cluster, clients, programs, faults, unreachable, removes_all } = self;
+        let Self {
+            schedule,
+            duration,
+            machines,
+            cluster,
+            clients,
+            programs,
+            faults,
+            unreachable,
+            bursts,
+            rots,
+            removes_all,
+        } = self;
         writeln!(
             f,
-            r#"{{"schedule":{schedule},"duration":{duration},"unreachable":{},"removes_all":{removes_all},"#,
+            r#"{{"schedule":{schedule},"duration":{duration},"unreachable":{},"bursts":{bursts},"rots":{rots},"removes_all":{removes_all},"#,
             line(unreachable)
         )?;
         writeln!(f, r#" "machines":{},"#, line(machines))?;

@@ -57,7 +57,7 @@ fn candidates(plan: &Plan) -> Vec<Plan> {
     add(&|plan| plan.faults = plan.faults.iter().copied().step_by(2).collect());
     (0..plan.programs.len()).for_each(|index| add(&|plan| _ = plan.programs.remove(index)));
     (0..plan.faults.len()).for_each(|index| add(&|plan| _ = plan.faults.remove(index)));
-    add(&|plan| (plan.unreachable, plan.removes_all) = (None, false));
+    add(&|plan| (plan.unreachable, plan.bursts, plan.removes_all) = (None, false, false));
     add(&|plan| plan.cluster = ClusterSetup { encrypted: false, short_log: false, ..plan.cluster });
     add(&|plan| plan.duration = plan.duration.min(10_000).max(plan.duration / 2));
     add(&|plan| plan.machines = MachineSetup { preempt_one_in: 0, stall_one_in: 0, workers: 1, ..plan.machines });

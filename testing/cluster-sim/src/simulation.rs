@@ -32,6 +32,7 @@ const MAX_SNAPSHOTS: u32 = 1000;
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// The interval at which the service manager starts a process that has ended.
 const RESTART_INTERVAL: Duration = Duration::from_secs(1);
+const COUNT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Runs a plan with its disks in `root`, prints the outcome, and ends the process.
 pub(crate) fn run(plan: Plan, root: PathBuf, prints_trace: bool) -> ! {
@@ -78,8 +79,15 @@ fn direct(world: &'static World, root: &Path) -> Result<(), Failure> {
     thread::spawn(|| {
         loop {
             cluster.machines().for_each(Machine::supervise);
-            world.copies.check().unwrap_or_else(|failure| world.fail(failure));
             sleep(RESTART_INTERVAL);
+        }
+    });
+    let deletions = world.events.deletions();
+    thread::spawn(move || {
+        loop {
+            // A replica can also vanish without an event.
+            deletions.recv_timeout(COUNT_INTERVAL).ok();
+            world.copies.check().unwrap_or_else(|failure| world.fail(failure));
         }
     });
     let injector = Injector::new(cluster, operator);

@@ -5,6 +5,7 @@ mod mount;
 mod program;
 mod stream;
 
+use std::ffi::c_int;
 use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
@@ -14,8 +15,9 @@ use std::time::Duration;
 use anyhow::Result;
 use fuse_mount::{DurabilityMode, FuseOptions, Mount};
 use nonpoison::Mutex;
+use virtual_os::Device;
 
-pub(crate) use library::{WEAK_COPY, read_whole};
+pub(crate) use library::{BURST_READS, WEAK_COPY, read_whole};
 pub(crate) use mount::lock_file;
 use program::Context;
 
@@ -36,6 +38,26 @@ pub(crate) struct ClientHost {
     /// The number of calls to `fsync` that have failed. It is locked during each, if changes are deferred.
     failed_syncs: Mutex<u32>,
     unfinished: AtomicUsize,
+}
+
+/// The daemon's connection to a kernel that is slow to invalidate, so that programs can overtake a notification.
+#[derive(Debug)]
+struct FuseDevice {
+    kernel: Arc<FuseKernel>,
+    delay: Duration,
+}
+
+impl Device for FuseDevice {
+    fn read(&self) -> Vec<u8> {
+        self.kernel.read()
+    }
+
+    fn write(&self, message: &[u8]) -> Result<(), c_int> {
+        if FuseKernel::is_notification(message) {
+            std::thread::sleep(self.delay);
+        }
+        self.kernel.write(message)
+    }
 }
 
 impl ClientHost {
@@ -99,7 +121,8 @@ impl ClientHost {
             self.contexts().for_each(|context| drop(tokio::spawn(library::run(context, client.clone()))));
             return std::future::pending().await;
         };
-        let connection = virtual_os::open_device(self.kernel.clone());
+        let device = FuseDevice { kernel: self.kernel.clone(), delay: Duration::from_millis(setup.notification_ms) };
+        let connection = virtual_os::open_device(Arc::new(device));
         let _mount =
             Mount::serve(client, Path::new("/mnt"), self.options(setup), connection, self.ledger.try_clone()?).await?;
         std::future::pending().await

@@ -1,9 +1,12 @@
 //! The timing and the faults of a disk.
 
+use std::collections::BTreeSet;
 use std::ffi::c_int;
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 use std::time::Duration;
 
-use crate::durable_tree::DurableTree;
+use crate::durable_tree::{DurableTree, descriptor_path};
 use crate::random::Random;
 
 /// The mean duration of a sync on a healthy disk.
@@ -22,6 +25,8 @@ pub struct DiskFaults {
     pub good_reads: u32,
     /// The number of the next reads that fail with `EIO`.
     pub failing_reads: u32,
+    /// Whether the first read of each file fails with `EIO`.
+    pub fails_first_reads: bool,
     /// The number of the next syncs that fail with `EIO`, and make nothing durable.
     pub failing_syncs: u32,
 }
@@ -40,6 +45,8 @@ pub(crate) struct DiskState {
     pub(crate) tree: DurableTree,
     pub(crate) faults: DiskFaults,
     pub(crate) random: Random,
+    /// The inodes whose first read has failed.
+    pub(crate) failed_files: BTreeSet<u64>,
 }
 
 impl DiskState {
@@ -48,7 +55,14 @@ impl DiskState {
     }
 
     /// Returns the error with which an access fails, if any.
-    pub(crate) fn check(&mut self, access: Access) -> Result<(), c_int> {
+    pub(crate) fn check(&mut self, file: c_int, access: Access) -> Result<(), c_int> {
+        if !self.faults.fails_first_reads {
+            self.failed_files.clear();
+        } else if access == Access::Read
+            && self.failed_files.insert(fs::metadata(descriptor_path(file)).expect("the file is open").ino())
+        {
+            return Err(libc::EIO);
+        }
         let remaining = match access {
             Access::Write => return if self.faults.is_full { Err(libc::ENOSPC) } else { Ok(()) },
             Access::Read if self.faults.good_reads > 0 => {

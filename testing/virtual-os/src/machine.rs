@@ -62,7 +62,14 @@ impl Host {
         let mut call = SystemCall::require();
         let random = Random::new(call.seed, &format!("disk {}", call.disks.len()));
         let tree = DurableTree::new(directory)?;
-        call.disks.push(DiskState { host: self.0, capacity, tree, faults: DiskFaults::default(), random });
+        call.disks.push(DiskState {
+            host: self.0,
+            capacity,
+            tree,
+            faults: DiskFaults::default(),
+            random,
+            failed_files: Default::default(),
+        });
         Ok(Disk(call.disks.len() - 1))
     }
 
@@ -177,6 +184,13 @@ impl Disk {
     /// Returns the files that have `bytes` at present, and would keep them through a power cut.
     pub fn find_durable(self, bytes: &[u8]) -> Vec<PathBuf> {
         SystemCall::require().disks[self.0].tree.find(bytes)
+    }
+
+    /// Waits until the next sync begins, or until the faults change, but at most for `timeout`.
+    pub fn await_sync(self, timeout: Duration) {
+        let mut call = SystemCall::require();
+        let deadline = call.deadline_after(timeout);
+        call.wait(WaitKey::Disk(self.0), Some(deadline));
     }
 
     pub fn change_faults(self, change: impl FnOnce(&mut DiskFaults)) {

@@ -21,7 +21,7 @@ const FENCED: [Code; 3] = [Code::LeaseLost, Code::NoSuchBlock, Code::StaleGenera
 /// The start of the names of copies that ask for one replica.
 pub(crate) const WEAK_COPY: &str = "weak";
 /// The number of reads in a burst. With the largest inline file, their replies do not fit into one message.
-const BURST_READS: usize = 400;
+pub(crate) const BURST_READS: usize = 400;
 /// The number of writes in a burst, which is more than the connections of a small datanode.
 const BURST_WRITES: usize = 40;
 

@@ -23,6 +23,8 @@ struct MountProgram<'a> {
     context: Context,
     kernel: &'a FuseKernel,
     owner: u64,
+    /// The share of reads that go through a mapping, and so do not refresh the attributes.
+    maps_one_in: usize,
     /// The descriptor that stays open between rounds.
     descriptor: Option<OpenFile<'a>>,
     /// The accepted changes that the next `fsync` confirms.
@@ -38,9 +40,10 @@ pub(crate) fn lock_file(file: FileName) -> String {
     format!("{file}.lock")
 }
 
-pub(super) fn run(context: Context) {
+pub(super) fn run(mut context: Context) {
     let (kernel, owner) = (Arc::clone(&context.host.kernel), context.history.new_id().into());
     let mut program = MountProgram {
+        maps_one_in: context.random.choose(&[0, 4, 1]),
         context,
         kernel: &kernel,
         owner,
@@ -182,7 +185,7 @@ impl<'a> MountProgram<'a> {
         if self.context.random.one_in(10) {
             return self.read_through_copy(file, range);
         }
-        let (began, is_mapped) = (self.context.history.now(), self.context.random.one_in(4));
+        let (began, is_mapped) = (self.context.history.now(), self.context.random.one_in(self.maps_one_in));
         let discarded_replies = file.discarded_replies();
         let bytes = if is_mapped { file.read_mapped(range.clone()) } else { file.read(range.clone()) }?;
         // A mapping does not learn that the file has grown. A read may miss it once, unless the file itself is locked.

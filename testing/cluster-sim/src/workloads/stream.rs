@@ -62,28 +62,16 @@ impl Stream {
         let change = context.begin(Effect::Write(range.clone()), Some(self.grant));
         self.unconfirmed.push(change);
         self.writer.write(payload::bytes(change.id, range.clone()).into()).await?;
-        let world = context.host.world;
-        let count_copies =
-            || world.copies.add(context.file, change.id, range).unwrap_or_else(|failure| world.fail(failure));
-        let is_confirmed = match context.random.below(16) {
+        let stream = match context.random.below(16) {
             0 => return self.writer.abort().await.map(|()| None),
-            1 | 2 => {
-                self.writer.close().await?;
-                count_copies();
-                context.history.confirm(&self.unconfirmed);
-                return Ok(None);
-            }
-            3..=5 => false,
-            6..=8 => self.writer.flush().await.map(|()| !world.plan.cuts_power())?,
-            _ => {
-                self.writer.sync().await?;
-                count_copies();
-                true
-            }
+            1 | 2 => self.writer.close().await.map(|_| None)?,
+            3..=5 => return Ok(Some(self)),
+            6..=8 => self.writer.flush().await.map(|()| Some(self.writer))?,
+            _ => self.writer.sync().await.map(|()| Some(self.writer))?,
         };
-        if is_confirmed {
-            context.history.confirm(&std::mem::take(&mut self.unconfirmed));
-        }
-        Ok(Some(self))
+        let world = context.host.world;
+        world.copies.add(context.file, change.id, range).unwrap_or_else(|failure| world.fail(failure));
+        context.history.confirm(&self.unconfirmed);
+        Ok(stream.map(|writer| Self { writer, grant: self.grant, unconfirmed: Vec::new() }))
     }
 }

@@ -34,12 +34,12 @@ unsafe fn to_path<'a>(path: *const c_char) -> &'a Path {
 }
 
 /// Lets other threads run, waits while the disk hangs, and returns the injected error if there is one.
-pub(super) fn access_disk(call: &mut SystemCall, disk: usize, access: Access) -> Result<(), c_int> {
+pub(super) fn access_disk(call: &mut SystemCall, disk: usize, file: c_int, access: Access) -> Result<(), c_int> {
     call.preempt();
     while call.disks[disk].faults.is_hung {
         call.wait(WaitKey::Disk(disk), None);
     }
-    call.disks[disk].check(access)
+    call.disks[disk].check(file, access)
 }
 
 #[unsafe(no_mangle)]
@@ -130,9 +130,10 @@ fn sync(mut call: SystemCall, file: c_int) -> Result<c_int, c_int> {
         return Ok(0);
     };
     let pending = call.disks[disk].tree.begin_sync(&path).expect("a synced file can be read");
+    call.scheduler.wake(WaitKey::Disk(disk), usize::MAX);
     let time = call.disks[disk].sync_time();
     call.sleep(time);
-    access_disk(&mut call, disk, Access::Sync)?;
+    access_disk(&mut call, disk, file, Access::Sync)?;
     call.disks[disk].tree.finish_sync(pending).expect("a synced directory can be read");
     Ok(0)
 }

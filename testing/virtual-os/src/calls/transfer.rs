@@ -33,7 +33,7 @@ fn send(mut call: SystemCall, socket: SocketId, parts: &[&[u8]]) -> isize {
 /// Runs a real call, after the waits and unless the faults of its disk make it fail.
 fn on_disk(descriptor: c_int, access: Access, real: impl FnOnce() -> isize) -> isize {
     let result = SystemCall::enter().map_or(Ok(()), |mut call| match call.descriptors.get(descriptor) {
-        Some(Object::File(disk)) => access_disk(&mut call, disk, access),
+        Some(Object::File(disk)) => access_disk(&mut call, disk, descriptor, access),
         _ => Ok(()),
     });
     to_c(result.map(|()| real()))
