@@ -105,11 +105,11 @@ fn programs(random: &mut Random, plan: &Plan) -> Vec<Program> {
     };
     let possible: Vec<_> = Workload::ALL.into_iter().filter(|&workload| !writers(workload).is_empty()).collect();
     let mut programs = Vec::new();
-    for _ in 0..random.within(1..=4) {
+    for _ in 0..random.choose(&[1, 1, 1, 2, 3, 4]) {
         let (workload, file) = (random.choose(&possible), random.below(2) as u8);
         for number in 0..random.within(2..=4) {
             let client = if number < 2 { random.choose(&writers(workload)) } else { random.below(plan.clients.len()) };
-            let rounds = random.choose(&[4, 15, 15, 40]);
+            let rounds = random.choose(&[4, 15, 40, 40]);
             let pause = plan.duration / u64::from(rounds);
             programs.push(Program { client, workload, file, rounds, pause, seed: random.below(1000) as u16 });
         }
@@ -229,7 +229,7 @@ fn trigger(random: &mut Random) -> Option<Trigger> {
 }
 
 fn faults(random: &mut Random, plan: &Plan, focus: Focus) -> Vec<Fault> {
-    let kinds: Vec<_> = (0..random.within(1..=5)).map(|_| kind(random, plan, focus)).collect();
+    let kinds: Vec<_> = (0..random.choose(&[1, 1, 2, 2, 3, 5])).map(|_| kind(random, plan, focus)).collect();
     let targets: Vec<_> = (0..random.within(2..=8)).map(|_| target(random, plan, focus)).collect();
     let session = plan.cluster.session_s * 1000;
     let durations = match focus {

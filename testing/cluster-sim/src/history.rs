@@ -53,7 +53,7 @@ impl History {
         for file in plan.files() {
             let effect =
                 if file.workload == Workload::Publish { Effect::Replace(None) } else { Effect::Zero(0..u64::MAX) };
-            history.confirm(&[history.begin(file, effect, creator, None)]);
+            history.confirm(&[history.begin(history.new_id(), file, effect, creator, None)]);
         }
         history
     }
@@ -78,16 +78,6 @@ impl History {
     }
 
     pub(crate) fn begin(
-        &self,
-        file: FileName,
-        effect: Effect,
-        incarnation: Incarnation,
-        grant: Option<Grant>,
-    ) -> ChangeHandle {
-        self.begin_with_id(self.new_id(), file, effect, incarnation, grant)
-    }
-
-    pub(crate) fn begin_with_id(
         &self,
         id: u32,
         file: FileName,

@@ -25,6 +25,8 @@ struct MountProgram<'a> {
     owner: u64,
     /// The share of reads that go through a mapping, and so do not refresh the attributes.
     maps_one_in: usize,
+    /// The share of rounds after which the descriptor is closed.
+    closes_one_in: usize,
     /// The descriptor that stays open between rounds.
     descriptor: Option<OpenFile<'a>>,
     /// The accepted changes that the next `fsync` confirms.
@@ -43,6 +45,7 @@ pub(crate) fn lock_file(file: FileName) -> String {
 pub(super) fn run(mut context: Context) {
     let (kernel, owner) = (Arc::clone(&context.host.kernel), context.history.new_id().into());
     let mut program = MountProgram {
+        closes_one_in: context.random.choose(&[4, 4, 40]),
         maps_one_in: context.random.choose(&[0, 4, 1]),
         context,
         kernel: &kernel,
@@ -96,7 +99,7 @@ impl<'a> MountProgram<'a> {
     fn with_descriptor(&mut self, flags: c_int, round: fn(&mut Self, &OpenFile<'a>) -> CallResult) -> CallResult {
         let file = self.descriptor.take().map_or_else(|| self.open(flags), Ok)?;
         let result = round(self, &file);
-        if result.is_err() || self.context.random.one_in(4) {
+        if result.is_err() || self.context.random.one_in(self.closes_one_in) {
             return self.close_after(file, result);
         }
         self.descriptor = Some(file);
@@ -279,7 +282,7 @@ impl<'a> MountProgram<'a> {
         if self.context.file.number == 0 { i64::MAX as u64 } else { 16 * FILE_LENGTH }
     }
 
-    /// Sometimes holds a lock for long enough that a fault can take it away.
+    /// Sometimes waits for long enough that a fault can take away a lock or an unsynced change.
     fn think(&mut self) {
         let longest = self.context.random.choose(&[0, 0, 0, 50, 50, 2000, 12_000]);
         sleep(Duration::from_millis(self.context.random.within(0..=longest)));
@@ -331,6 +334,7 @@ impl<'a> MountProgram<'a> {
             _ => self.replace(&name)?,
         }
         if self.is_deferred() {
+            self.think();
             return self.sync(|| kernel.sync_directory());
         }
         self.context.history.confirm(&std::mem::take(&mut self.unconfirmed));
@@ -344,9 +348,7 @@ impl<'a> MountProgram<'a> {
         let temporary = format!("{name}.{id}");
         let file = self.kernel.create(&temporary, self.owner)?;
         file.write(0, &payload::bytes(id, 0..length)).and(file.close())?;
-        let incarnation = *self.context.host.incarnation.lock();
-        let change =
-            self.context.history.begin_with_id(id, self.context.file, Effect::Replace(Some(length)), incarnation, None);
+        let change = self.context.begin_with_id(id, Effect::Replace(Some(length)), None);
         self.finish_change(change, self.kernel.rename(&temporary, name))
     }
 

@@ -88,8 +88,12 @@ impl Context {
     }
 
     pub(super) fn begin(&self, effect: Effect, grant: Option<Grant>) -> ChangeHandle {
+        self.begin_with_id(self.history.new_id(), effect, grant)
+    }
+
+    pub(super) fn begin_with_id(&self, id: u32, effect: Effect, grant: Option<Grant>) -> ChangeHandle {
         let incarnation = *self.host.incarnation.lock();
-        let change = self.history.begin(self.file, effect, incarnation, grant);
+        let change = self.history.begin(id, self.file, effect, incarnation, grant);
         self.host.world.events.note_change();
         change
     }
