@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{AppendOptions, Client, Config, CreateOptions};
+use client::{AppendOptions, Client, Config, CreateOptions, Durability};
 use encryption::DataKey;
 use nonpoison::Mutex;
 use proto::v1;
@@ -534,17 +534,18 @@ async fn lost_pipeline_fails_and_abandons_file() {
     assert!(cluster.ops().iter().any(|op| matches!(op, Op::Abandon(_))), "{:?}", cluster.ops());
 }
 
-#[tokio::test]
-async fn flush_commits_length_and_sync_reaches_disks() {
+/// Flushes and then syncs a file, and returns the number of syncs that its datanodes have received.
+async fn count_syncs(durability: Durability) -> u64 {
     let cluster = WriterFixture::start(PipelineScenario::Healthy).await;
-    let mut writer = cluster.client.create(&path("/log"), CreateOptions::default()).await.expect("created");
+    let options = CreateOptions { durability: Some(durability), ..CreateOptions::default() };
+    let mut writer = cluster.client.create(&path("/log"), options).await.expect("created");
     writer.write_all(b"one").await.expect("written");
     writer.flush().await.expect("flushed");
     assert_eq!(cluster.bytes(), b"one");
     writer.write_all(b"two").await.expect("written");
     writer.sync().await.expect("synced");
     assert_eq!(cluster.bytes(), b"onetwo");
-    assert_eq!(cluster.hop_state.lock().sync_count, 1);
+    let sync_count = cluster.hop_state.lock().sync_count;
     assert_eq!(writer.position(), 6);
     writer.close().await.expect("closed");
     let lengths: Vec<_> = cluster
@@ -555,6 +556,13 @@ async fn flush_commits_length_and_sync_reaches_disks() {
         )
         .collect();
     assert_eq!(lengths, [3, 6]);
+    sync_count
+}
+
+#[tokio::test]
+async fn flush_syncs_the_length_that_it_commits_except_at_level_memory() {
+    assert_eq!(count_syncs(Durability::Close).await, 2);
+    assert_eq!(count_syncs(Durability::Memory).await, 1);
 }
 
 #[tokio::test]
