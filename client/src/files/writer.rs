@@ -329,6 +329,8 @@ impl FileWriter {
     }
 
     /// Aborts the write. An atomic file is discarded; any other file keeps the data written so far.
+    ///
+    /// It returns after `op_timeout` at the latest. The file then stays open until the namenodes answer.
     pub async fn abort(self) -> Result<(), Error> {
         let FileWriterState::Running(mut running) = self.state else { return Ok(()) };
         running.abort().await.map_err(|fault| Error::new("abort", &self.subject, fault))
