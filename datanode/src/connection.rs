@@ -82,11 +82,7 @@ impl TransferConnection {
             Either::Left(tls_stream) => tls_stream.get_ref().0,
             Either::Right(tcp_stream) => tcp_stream,
         };
-        socket.set_nodelay(true)?;
-        // A host that has died does not close its connections, so the kernel has to probe it.
-        let keepalive =
-            socket2::TcpKeepalive::new().with_time(Duration::from_secs(60)).with_interval(Duration::from_secs(10));
-        socket2::SockRef::from(socket).set_tcp_keepalive(&keepalive)?;
+        tls::configure_data_socket(socket)?;
         let (reader, writer) = split(stream);
         Ok(Self::from_halves(BufReader::with_capacity(READ_AHEAD, reader), writer, buffers))
     }

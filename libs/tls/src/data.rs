@@ -2,8 +2,10 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use rustls::{AlertDescription, Error};
+use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 use tokio_util::either::Either;
@@ -18,6 +20,14 @@ pub type DataStream = Either<Box<TlsStream<TcpStream>>, TcpStream>;
 /// The number of encrypted bytes that are buffered for the kernel. With rustls's default of 64 KiB, each write ends in
 /// a tiny segment.
 pub const SEND_BUFFER: usize = 288 << 10;
+
+/// Sets the options of either end of a data connection.
+pub fn configure_data_socket(socket: &TcpStream) -> io::Result<()> {
+    socket.set_nodelay(true)?;
+    // A host that has lost power does not close its connections, so the kernel has to probe it.
+    let keepalive = TcpKeepalive::new().with_time(Duration::from_secs(60)).with_interval(Duration::from_secs(10));
+    SockRef::from(socket).set_tcp_keepalive(&keepalive)
+}
 
 fn into_data_stream(mut stream: TlsStream<TcpStream>) -> DataStream {
     match &mut stream {
@@ -47,7 +57,7 @@ impl Connector {
             return Err(ConnectError::NoKeyKnown { address });
         }
         let stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true)?;
+        configure_data_socket(&stream)?;
         Ok(match key {
             Some(key) => into_data_stream(self.connect(stream, key).await?.into()),
             None => Either::Right(stream),

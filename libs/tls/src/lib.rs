@@ -38,7 +38,7 @@ pub use accepted::AcceptedStream;
 pub use acceptor::{AcceptError, Acceptor, KeyRefusal};
 pub use address::{NodeAddress, ParseAddressError};
 pub use connector::{ConnectError, Connector};
-pub use data::{DataStream, SEND_BUFFER, is_damage};
+pub use data::{DataStream, SEND_BUFFER, configure_data_socket, is_damage};
 pub use incoming::incoming;
 pub use key_file::KeyFileError;
 pub use key_pair::{KeyPair, ParseKeyPairError};
