@@ -22,6 +22,7 @@ use crate::handles::io::WriteContext;
 use crate::handles::locks::LockCall;
 use crate::host::connection::KernelOffer;
 use crate::kernel::mounted::MountedFilesystem;
+use crate::kernel::write_order::Transfer;
 use crate::model::errno::FuseError;
 use crate::model::flags::HandleFlags;
 use crate::tree::names::{CreationMode, SetattrRequest};
@@ -323,7 +324,7 @@ impl fuser::Filesystem for MountedFilesystem {
     fn read(
         &self,
         request: &Request,
-        _: INodeNo,
+        inode: INodeNo,
         handle: FileHandle,
         offset: u64,
         size: u32,
@@ -333,8 +334,10 @@ impl fuser::Filesystem for MountedFilesystem {
     ) {
         let files = self.files.clone();
         let check = self.enabled_check(request);
+        let (order, read) = (self.write_order.clone(), Transfer::new(request.unique().0, inode, offset, size.into()));
         let operation = async move {
             check.await?;
+            order.begin_read(read).await;
             files.read(handle, offset, size).await
         };
         self.respond(("read", request), reply, operation, |reply, data| reply.data(&data));
@@ -363,11 +366,20 @@ impl fuser::Filesystem for MountedFilesystem {
         let removal = self.setgid_removal(request, inode, context.clear_suid);
         // Mapped pages were changed earlier, and perhaps by another user.
         let check = (!context.from_pages).then(|| self.enabled_check(request));
+        // Invalidations wait for the write-back of mapped pages, and the pages of the other two are dropped afterwards.
+        let has_unlocked_pages = !(context.from_pages || context.flags.append() || context.flags.direct());
+        let write = Transfer::new(request.unique().0, inode, offset, data.len() as u64);
+        let write = has_unlocked_pages.then(|| self.write_order.begin_write(write));
+        let inode = self.tree.ids.to_inode(inode);
         let operation = async move {
             if let Some(check) = check {
                 check.await?;
             }
-            removal.finish(files.write(handle, offset, &data, context).await?).await
+            let size = files.write(handle, offset, &data, context).await?;
+            if write.is_some_and(|write| write.is_overtaken) {
+                files.coherence.invalidate_pages(inode);
+            }
+            removal.finish(size).await
         };
         self.respond(("write", request), reply, operation, |reply, size| reply.written(size));
     }

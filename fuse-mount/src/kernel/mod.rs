@@ -7,3 +7,4 @@ mod listing;
 pub(crate) mod mounted;
 mod opening;
 pub(crate) mod reply;
+mod write_order;

@@ -10,6 +10,7 @@ use crate::coherence::{Coherence, DentryKey};
 use crate::handles::files::FileTable;
 use crate::host::connection::KernelOffer;
 use crate::kernel::intake::Intake;
+use crate::kernel::write_order::WriteOrder;
 use crate::tree::names::MountedTree;
 use crate::tree::stale_retries::StaleRetries;
 
@@ -22,6 +23,7 @@ pub(crate) struct MountedFilesystem {
     pub(crate) outage: Arc<Outage>,
     pub(crate) stale_retries: Arc<StaleRetries>,
     pub(crate) intake: Arc<Intake>,
+    pub(super) write_order: Arc<WriteOrder>,
     /// Set by the handshake.
     pub(crate) offer: Arc<OnceLock<KernelOffer>>,
     pub(crate) runtime: tokio::runtime::Handle,
@@ -42,6 +44,7 @@ impl MountedFilesystem {
             outage,
             stale_retries: Arc::default(),
             intake: Arc::default(),
+            write_order: Arc::default(),
             offer: Arc::default(),
             runtime: tokio::runtime::Handle::current(),
         }
