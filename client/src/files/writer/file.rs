@@ -99,6 +99,8 @@ pub(super) struct FileTask {
     awaits_repair: bool,
     /// Whether at least one block has been finished.
     has_finished_block: bool,
+    /// Whether an `AddBlock` has timed out, and may have opened a block that the writer does not know.
+    has_block_in_doubt: bool,
     /// The state of deferred commits; `None` unless the stream is relayed.
     deferral: Option<CommitDeferral>,
     /// The flushes in progress in the current pipeline, oldest first, each with its ticket.
@@ -139,6 +141,7 @@ impl FileTask {
             registration: None,
             awaits_repair: false,
             has_finished_block: false,
+            has_block_in_doubt: false,
             deferral: None,
             pending_flushes: VecDeque::new(),
         }
@@ -447,7 +450,9 @@ impl FileTask {
         let add =
             v1::AddBlock { inode: self.settings.inode.get(), previous: self.previous.clone(), ..Default::default() };
         let scope = Scope::Lease(self.settings.session);
-        match allocate(&self.client, Op::AddBlock(add), scope, self.started_at, timeout).await?.0 {
+        let reply = allocate(&self.client, Op::AddBlock(add), scope, self.started_at, timeout).await;
+        self.has_block_in_doubt |= matches!(reply, Err(Fault::NoAnswer { .. }));
+        match reply?.0 {
             v1::reply::Result::Block(block) => {
                 self.previous = None;
                 WritableBlock::from_wire(block, self.is_encrypted)

@@ -121,11 +121,17 @@ impl FileTask {
     }
 
     async fn release(&mut self) -> Result<(), Fault> {
-        if matches!(self.naming, FileNaming::Named) {
-            return self.close_early().await;
+        if !matches!(self.naming, FileNaming::Named) {
+            self.pipeline = None;
+            return self.call(Op::Abandon(v1::Abandon { inode: self.settings.inode.get() })).await.map(drop);
         }
-        self.pipeline = None;
-        self.call(Op::Abandon(v1::Abandon { inode: self.settings.inode.get() })).await.map(drop)
+        match self.close_early().await {
+            // Only a recovery can end a block without its id. The lease of a relayed stream belongs to its named writer.
+            Err(fault) if self.has_block_in_doubt && self.deferral.is_none() && names_another_block(&fault) => {
+                recovery::start_recovery(&self.client, &self.settings.inode.into(), true).await.map(drop)
+            }
+            result => result,
+        }
     }
 
     async fn close_early(&mut self) -> Result<(), Fault> {
@@ -170,4 +176,9 @@ impl FileTask {
             Err(fault) => Err(fault),
         }
     }
+}
+
+/// Returns whether the namenode has refused a request because another block is open than the writer expects.
+fn names_another_block(fault: &Fault) -> bool {
+    matches!(fault.code(), Code::InvalidArgument | Code::NoSuchBlock)
 }
