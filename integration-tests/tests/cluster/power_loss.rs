@@ -130,6 +130,35 @@ async fn acknowledged_data_survives_power_loss() -> Result<()> {
     cluster.finish(&[]).await
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn runbook_keeps_synced_bytes_before_a_lost_flush() -> Result<()> {
+    if skipped("runbook_keeps_synced_bytes_before_a_lost_flush", &[no_disks_here()]) {
+        return Ok(());
+    }
+    let mut cluster = TestCluster::start(options()).await?;
+    let (client, pattern) = (cluster.client().await?, Pattern(1));
+    let mut writer = create_and_write(&client, "log", pattern, Durability::Memory).await?;
+    writer.sync().await?;
+    writer.write(pattern.bytes(LENGTH, MAX_UNSYNCED as usize)).await?;
+    writer.flush().await?;
+    lose_power(&mut cluster).await?;
+    client.start_lease_recovery(&path("log")).await?;
+    until("doctor reports the file", async || {
+        Ok(String::from_utf8(cluster.ashlar_raw(&["admin", "doctor"]).stdout)?.contains("a power cut has lost"))
+    })
+    .await?;
+
+    let readable = cluster.ashlar_raw(&["fs", "cat", "/log"]).stdout;
+    ensure!(readable.len() as u64 >= LENGTH, "only {} bytes are readable", readable.len());
+    let local = tempfile::NamedTempFile::new()?;
+    std::fs::write(&local, &readable)?;
+    cluster.ashlar(&["fs", "put", "-f", &local.path().to_string_lossy(), "/log"])?;
+    check_content(&mut client.open(&path("log")).await?, pattern, readable.len() as u64).await?;
+    until("the cluster is healthy", async || Ok(cluster.passes_fsck())).await?;
+    drop(writer);
+    cluster.finish(&[]).await
+}
+
 /// Checks that reading a file with the level `memory`, which may have lost data, returns correct bytes or an error.
 async fn check_no_wrong_data(client: &Client, name: &str, pattern: Pattern) -> Result<()> {
     let mut reader = client.open(&path(name)).await?;

@@ -61,6 +61,10 @@ impl Assessment {
                 findings.push(stuck_journal(file, &path, &nodes));
                 continue;
             }
+            if file.recovering && nodes.is_empty() {
+                findings.push(lost_flush(file, &path));
+                continue;
+            }
             let (description, remedy) = if file.recovering {
                 let description = format!(
                     "{path} has been in recovery for {since}: the last data of its lost writer is on datanodes {} only, which do not respond",
@@ -108,6 +112,18 @@ pub(in crate::health) fn degraded_open_file(file: &v1::DegradedOpenFile) -> Heal
     let remedy =
         "resume that client, or upgrade it if it is older than 0.5.0; the command fences it and keeps the synced bytes";
     HealthFinding::degraded(Cause::StuckFile, description, remedy).with_command(command)
+}
+
+/// Describes a recovery that waits although none of its datanodes is dead.
+fn lost_flush(file: &StuckFile, path: &str) -> HealthFinding {
+    let description = format!(
+        "{path} has been in recovery for {}: no responding datanode has all bytes that its lost writer had flushed",
+        seconds(file.since)
+    );
+    let remedy = "start its datanodes if any is down; otherwise a power cut has lost unsynced bytes, and the runbook shows how to keep the rest";
+    let mut finding = HealthFinding::notice(Cause::StuckFile, description, remedy);
+    finding.explains.push("no client can write it, or read its end".to_owned());
+    finding
 }
 
 fn stuck_journal(file: &StuckFile, path: &str, dead_nodes: &[String]) -> HealthFinding {
