@@ -128,7 +128,7 @@ impl DiskImage {
         let now = SystemTime::now();
         let write = |root: &Path| {
             self.0.iter().try_for_each(|(path, content)| match content {
-                Some(bytes) => write_sparse(&File::create(root.join(path))?, bytes, now),
+                Some(bytes) => restore_file(&File::create(root.join(path))?, bytes, now),
                 None => fs::create_dir_all(root.join(path)),
             })
         };
@@ -137,10 +137,7 @@ impl DiskImage {
 }
 
 /// Writes a file with holes for its zeros, by which a container marks its deleted records.
-fn write_sparse(file: &File, bytes: &[u8], modified: SystemTime) -> io::Result<()> {
-    file.set_len(bytes.len() as u64)?;
-    let mut pages =
-        bytes.chunks(CHUNK).zip((0..).step_by(CHUNK)).filter(|(page, _)| page.iter().any(|&byte| byte != 0));
-    pages.try_for_each(|(page, offset)| file.write_all_at(page, offset))?;
+fn restore_file(file: &File, bytes: &[u8], modified: SystemTime) -> io::Result<()> {
+    virtual_os::write_sparse(file, bytes, bytes.len() as u64)?;
     file.set_modified(modified)
 }

@@ -246,10 +246,10 @@ impl DurableTree {
         } else if let Some(present) = self.path_of(inode) {
             fs::hard_link(present, path)?;
             if read_image(&node.handle)? != node.image {
-                write_image(&File::create(path)?, &node.image)?;
+                write_sparse(&File::create(path)?, &node.image.bytes, node.image.length)?;
             }
         } else {
-            write_image(&File::create(path)?, &node.image)?;
+            write_sparse(&File::create(path)?, &node.image.bytes, node.image.length)?;
         }
         fs::set_permissions(path, metadata.permissions())?;
         File::open(path)?.set_modified(metadata.modified()?)
@@ -285,10 +285,10 @@ fn read_image(file: &File) -> io::Result<Image> {
     Ok(Image { length: file.metadata()?.len(), bytes })
 }
 
-fn write_image(file: &File, image: &Image) -> io::Result<()> {
-    file.set_len(image.length)?;
-    let mut pages =
-        image.bytes.chunks(PAGE).zip((0..).step_by(PAGE)).filter(|(page, _)| page.iter().any(|&byte| byte != 0));
+/// Fills an empty file up to `length`, with holes for the pages of zeros and for all that follows `bytes`.
+pub fn write_sparse(file: &File, bytes: &[u8], length: u64) -> io::Result<()> {
+    file.set_len(length)?;
+    let mut pages = bytes.chunks(PAGE).zip((0..).step_by(PAGE)).filter(|(page, _)| page.iter().any(|&byte| byte != 0));
     pages.try_for_each(|(page, offset)| file.write_all_at(page, offset))
 }
 

@@ -29,6 +29,7 @@ mod unscheduled;
 
 pub use device::Device;
 pub use disk::DiskFaults;
+pub use durable_tree::write_sparse;
 pub use kernel::ExitStatus;
 pub use machine::{Disk, Host, Process, open_device};
 pub use network::NetworkSettings;
