@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds an optimized simulation with all patches of this directory, and prints its path. Each patch acts only if PLANTED has its name.
+# Builds an optimized simulation with all patches of this directory, and prints its path. Each patch acts only if PLANTED lists its name.
 # Without that variable, a seed has the same trace as in run.sh, and takes half of the time.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."

@@ -18,6 +18,8 @@ use crate::plan::{Fault, FaultKind, Target, Trigger};
 const TRIGGER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time after a tolerable fault within which the cluster need not tolerate the next.
 const RECOVERY_TIME: Duration = Duration::from_secs(20);
+/// The time in which a server reads what it needs to start.
+const START_TIME: Duration = Duration::from_millis(200);
 const NETWORK_DELAY: Duration = Duration::from_millis(150);
 const DISK_DELAY: Duration = Duration::from_millis(400);
 
@@ -110,6 +112,9 @@ impl<'a> Injector<'a> {
             FaultKind::CutFromNamenodes => {
                 cut(self.cluster.world.namenodes.iter().flat_map(|&other| both_ways(other)), || sleep(time))
             }
+            FaultKind::CutFromDatanodes => {
+                cut(self.cluster.datanodes.iter().flat_map(|other| both_ways(other.host)), || sleep(time))
+            }
             FaultKind::ResetConnections => host.reset_connections(),
             FaultKind::SlowNetwork => during(time, |is_on| host.set_network_delay(NETWORK_DELAY * u32::from(is_on))),
             FaultKind::ClockJump(seconds) => during(time, |is_on| host.set_clock_error(seconds * i64::from(is_on))),
@@ -119,17 +124,16 @@ impl<'a> Injector<'a> {
             FaultKind::HungDisk => disk_fault(machine, time, |faults, is_on| faults.is_hung = is_on),
             FaultKind::FullDisk => disk_fault(machine, time, |faults, is_on| faults.is_full = is_on),
             FaultKind::FailedRead => disk_fault(machine, time, |faults, is_on| faults.failing_reads = is_on.into()),
-            FaultKind::FailedReadAtStart(good_reads) => {
-                machine.hold(Ending::Kill);
-                machine.release();
-                disk_fault(machine, time, |faults, is_on| {
-                    (faults.good_reads, faults.failing_reads) = (good_reads, is_on.into())
+            FaultKind::FailedReadAtStart(starts) => (0..starts).for_each(|good_reads| {
+                restart_with_disk_fault(&[machine], START_TIME, |faults, is_on| {
+                    (faults.good_reads, faults.failing_reads) = (good_reads, is_on.into());
                 });
-            }
-            FaultKind::FailedFirstReads => {
-                machine.hold(Ending::Kill);
-                machine.release();
-                disk_fault(machine, time, |faults, is_on| faults.fails_first_reads = is_on);
+            }),
+            FaultKind::FailedFirstReads => restart_with_disk_fault(&[machine], time, fail_first_reads),
+            FaultKind::FailedFirstReadsOnDatanodes => {
+                // A datanode reads an open replica only when its recovery begins.
+                let datanodes: Vec<_> = self.cluster.datanodes.iter().collect();
+                restart_with_disk_fault(&datanodes, time.max(RECOVERY_TIME), fail_first_reads);
             }
             FaultKind::FailedSync => disk_fault(machine, time, |faults, is_on| faults.failing_syncs = is_on.into()),
             FaultKind::DamagedDisk if self.claim_victim(machine) => {
@@ -204,7 +208,22 @@ fn cut(links: impl Iterator<Item = (Host, Host)>, wait: impl FnOnce()) {
 }
 
 fn disk_fault(machine: &Machine, time: Duration, switch: impl Fn(&mut DiskFaults, bool)) {
+    during(time, |is_on| switch_disk(machine, |faults| switch(faults, is_on)));
+}
+
+fn switch_disk(machine: &Machine, change: impl FnOnce(&mut DiskFaults)) {
     let Some(disk) = machine.disk else { return };
     machine.note_disk_fault();
-    during(time, |is_on| disk.change_faults(|faults| switch(faults, is_on)));
+    disk.change_faults(change);
+}
+
+fn restart_with_disk_fault(machines: &[&Machine], time: Duration, switch: impl Fn(&mut DiskFaults, bool)) {
+    machines.iter().for_each(|machine| machine.hold(Ending::Kill));
+    // The new processes do not run before this thread waits.
+    machines.iter().for_each(|machine| machine.release());
+    during(time, |is_on| machines.iter().for_each(|machine| switch_disk(machine, |faults| switch(faults, is_on))));
+}
+
+const fn fail_first_reads(faults: &mut DiskFaults, is_on: bool) {
+    faults.fails_first_reads = is_on;
 }

@@ -17,6 +17,7 @@ use crate::history::payload;
 use crate::machine::{Ending, Machine};
 use crate::operator::{Operator, wait_until};
 use crate::outcome::{Failure, Oracle};
+use crate::plan::{FileName, Workload};
 use crate::workloads::{BURST_READS, read_whole};
 use crate::world::path_of;
 
@@ -26,6 +27,8 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(240);
 const TOLERATED_LOSSES: usize = 2;
 /// The time in which a new leader begins to delete, and acts on a report of damage.
 const REPAIR_TIME: Duration = Duration::from_secs(20);
+/// The time in which an idle writer notices that a datanode has lost power, and ends its block.
+const KEEPALIVE_TIME: Duration = Duration::from_secs(155);
 /// The difference up to which the clocks of two machines agree.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(60);
 
@@ -48,6 +51,11 @@ impl FinalChecks<'_> {
         trace!("FAULTS HAVE ENDED");
         wait_until(RECOVERY_TIMEOUT, || self.check_programs_finished()).map_err(liveness)?;
         history.check()?;
+        if self.cluster.world.plan.may_hide_short_replica() {
+            sleep(KEEPALIVE_TIME);
+        }
+        wait_until(RECOVERY_TIMEOUT, || self.check_leases_released()).map_err(liveness)?;
+        wait_until(RECOVERY_TIMEOUT, || self.recover_old_streams()).map_err(liveness)?;
         self.await_health().map_err(liveness)?;
         self.cluster.world.copies.check_healthy()?;
         self.read_all().map_err(liveness)?;
@@ -102,6 +110,31 @@ impl FinalChecks<'_> {
                 "a program of {} hangs",
                 machine.host.name()
             );
+        }
+        Ok(())
+    }
+
+    /// Checks that a file whose streams have all ended or failed is closed, although their clients live.
+    fn check_leases_released(&self) -> Result<()> {
+        let (plan, Operator { runtime, client, .. }) = (self.cluster.world.plan, self.operator);
+        // Below the highest level, a stream that has lost its pipeline cannot hand its block over.
+        let is_promised = |file: &FileName| file.workload == Workload::Stream && plan.cluster.is_highest_level();
+        for file in plan.files().into_iter().filter(is_promised) {
+            let is_held = self.cluster.clients.iter().filter_map(Machine::client).any(|host| host.may_hold_lease(file));
+            ensure!(
+                is_held || !runtime.block_on(client.stat(path_of(file)))?.writing,
+                "{file} is open without a writer"
+            );
+        }
+        Ok(())
+    }
+
+    /// Follows the advice of `doctor` for streams that may have failed below the highest level, and so kept their blocks.
+    fn recover_old_streams(&self) -> Result<()> {
+        let (plan, Operator { runtime, client, .. }) = (self.cluster.world.plan, self.operator);
+        let may_be_stuck = !plan.cluster.is_highest_level() && self.cluster.world.is_rough.load(Ordering::Relaxed);
+        for file in plan.files().into_iter().filter(|file| may_be_stuck && file.workload.has_stream()) {
+            runtime.block_on(client.recover_lease(path_of(file), true))?;
         }
         Ok(())
     }

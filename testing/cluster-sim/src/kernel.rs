@@ -60,6 +60,11 @@ impl FuseKernel {
         self.connection.fresh_as_of(now, bound)
     }
 
+    /// Returns the time since the last request to the daemon.
+    pub(crate) fn idle_time(&self) -> Duration {
+        virtual_os::now() - self.connection.last_request()
+    }
+
     /// Drops all that no program uses, as under memory pressure.
     pub(crate) fn drop_caches(&self) {
         for (node, lookups) in self.caches.with(|caches| caches.shrink(ROOT)) {

@@ -17,6 +17,7 @@ mod machine;
 mod operator;
 mod outcome;
 mod plan;
+mod planted;
 mod reach;
 mod runner;
 mod search;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::io::{self, Write as _};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -66,7 +67,9 @@ impl Outcome {
         if let Some(progress) = virtual_os::progress() {
             (self.simulated, self.switches, self.digest) = (progress.time, progress.switches, progress.digest);
         }
-        println!("{}", serde_json::to_string(&self).expect("an outcome has only numbers and text"));
+        let line = serde_json::to_string(&self).expect("an outcome has only numbers and text");
+        // The search may have been killed. A panic would end only this thread, and the others would run for ever.
+        let _ = writeln!(io::stdout(), "{line}");
         // SAFETY: `_exit` has no preconditions.
         unsafe { libc::_exit(0) }
     }

@@ -96,6 +96,20 @@ pub(crate) struct Program {
     /// The mean pause between rounds.
     pub(crate) pause: u64,
     pub(crate) seed: u16,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) habit: Option<Habit>,
+}
+
+/// A deviation of a program on a mount from its workload. It applies to files that are used without a lock.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Habit {
+    /// It only reads, and polls the file as a viewer does.
+    Polls,
+    /// The same through a mapping, which does not refresh the attributes.
+    PollsMapping,
+    /// It syncs its writes later, and through another descriptor, as the checkpointer of a database does.
+    Checkpoints,
 }
 
 /// The way in which a file is changed. A client whose interface does not offer it only reads the file.
@@ -180,6 +194,8 @@ pub(crate) enum FaultKind {
     CutLink(Target),
     /// The target reaches no namenode, but all other hosts.
     CutFromNamenodes,
+    /// The target reaches no datanode, but all other hosts.
+    CutFromDatanodes,
     ResetConnections,
     SlowNetwork,
     /// The wall clock is wrong by this many seconds.
@@ -188,10 +204,12 @@ pub(crate) enum FaultKind {
     HungDisk,
     FullDisk,
     FailedRead,
-    /// A server is killed, and one read fails when it starts, after this many good ones.
+    /// A server is killed this many times. Its first read fails in the first start, its second read in the second, and so on.
     FailedReadAtStart(u32),
     /// A server is killed, and after its start the first read of each file fails.
     FailedFirstReads,
+    /// The same for all datanodes at once, as when their shared storage returns from an outage.
+    FailedFirstReadsOnDatanodes,
     FailedSync,
     /// Some bytes of a datanode's replicas change.
     DamagedDisk,
@@ -263,6 +281,12 @@ impl Plan {
 
     pub(crate) fn follows(&self, procedure: Procedure) -> bool {
         self.faults.iter().any(|fault| fault.kind == FaultKind::Operator(procedure))
+    }
+
+    /// Returns whether the replica of an open block may have lost bytes while its datanode looks healthy.
+    pub(crate) fn may_hide_short_replica(&self) -> bool {
+        self.files().iter().any(|file| file.workload.has_stream())
+            && self.faults.iter().any(|fault| fault.kind == FaultKind::RolledBackDisk)
     }
 
     /// Returns whether data that was flushed and not synced may be lost.

@@ -21,12 +21,17 @@ pub(crate) struct Runner {
 
 impl Runner {
     pub(crate) fn run(self, plan: &Plan) -> Result<Outcome> {
-        self.execute(plan, None)
+        self.execute(plan, None, None)
+    }
+
+    /// Runs a plan with exactly these planted faults.
+    pub(crate) fn run_planted(self, plan: &Plan, names: &[&str]) -> Result<Outcome> {
+        self.execute(plan, Some(names), None)
     }
 
     /// Runs a plan, and passes each line of its trace to `print`.
     pub(crate) fn trace(self, plan: &Plan, mut print: impl FnMut(String)) -> Result<Outcome> {
-        self.execute(plan, Some(&mut print))
+        self.execute(plan, None, Some(&mut print))
     }
 
     /// Runs a plan twice, and fails it if the runs differ.
@@ -42,21 +47,21 @@ impl Runner {
         };
         let index = first.iter().zip(&second).position(differ).unwrap_or(first.len().min(second.len()));
         let lines = first.iter().take(index + 1).skip(index.saturating_sub(1)).chain(second.get(index));
-        let message = format!(
-            "two runs agree up to the first of these lines
-{}",
-            lines.cloned().collect::<Vec<_>>().join(
-                "
-"
-            )
-        );
+        let lines = lines.cloned().collect::<Vec<_>>().join("\n");
+        let message = format!("two runs agree up to the first of these lines\n{lines}");
         Ok(Outcome { failure: Some(Oracle::Determinism.failure(message)), ..outcome })
     }
 
-    fn execute(self, plan: &Plan, mut print: Option<&mut dyn FnMut(String)>) -> Result<Outcome> {
+    fn execute(
+        self,
+        plan: &Plan,
+        planted: Option<&[&str]>,
+        mut print: Option<&mut dyn FnMut(String)>,
+    ) -> Result<Outcome> {
         let directory = tempfile::tempdir_in(Path::new(MEMORY_DIRECTORY)).or_else(|_| tempfile::tempdir())?;
         let mut command = Command::new(std::env::current_exe()?);
         command.arg("--run-in").arg(directory.path().canonicalize()?).args(["--core", &self.core.to_string()]);
+        command.envs(planted.map(|names| ("PLANTED", names.join(","))));
         let mut child =
             command.args(print.is_some().then_some("--trace")).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         child.stdin.take().context("the input is piped")?.write_all(plan.to_string().as_bytes())?;

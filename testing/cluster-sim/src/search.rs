@@ -10,7 +10,7 @@ use nonpoison::Mutex;
 use crate::outcome::{Oracle, Outcome};
 use crate::plan::Plan;
 use crate::runner::{Runner, in_parallel};
-use crate::{reach, shrink};
+use crate::{planted, reach, shrink};
 
 #[derive(Debug)]
 pub(crate) struct Case {
@@ -38,6 +38,9 @@ pub(crate) struct Search {
     /// Print each event with the number of runs that have reached it.
     #[arg(long)]
     print_reach: bool,
+    /// Search for these planted faults, in a build of planted/build.sh.
+    #[arg(long, num_args = 1.., conflicts_with_all = ["trace", "shrink", "require_reach"])]
+    planted: Vec<String>,
     /// The number of plans that run at a time [default: the number of cores].
     #[arg(long)]
     jobs: Option<NonZero<usize>>,
@@ -56,6 +59,9 @@ impl Search {
     /// Returns whether all plans pass.
     pub(crate) fn run(&self, cases: &[Case]) -> Result<bool> {
         let jobs = if self.trace { 1 } else { self.jobs.map_or_else(std::thread::available_parallelism, Ok)?.get() };
+        if !self.planted.is_empty() {
+            return planted::search(jobs, cases, &self.planted);
+        }
         let totals = Mutex::new(Totals::default());
         in_parallel(jobs, &cases.iter().collect::<Vec<_>>(), |runner, &case| {
             let (outcome, real) = self.run_case(runner, &case.plan)?;

@@ -23,7 +23,7 @@ use program::Context;
 
 use crate::history::Incarnation;
 use crate::kernel::FuseKernel;
-use crate::plan::{ClientSetup, MountSetup};
+use crate::plan::{ClientSetup, FileName, MountSetup};
 use crate::world::{World, directory};
 
 /// The shared state of the programs of a client. With a keeper, it outlives the process that serves them.
@@ -35,9 +35,17 @@ pub(crate) struct ClientHost {
     kernel: Arc<FuseKernel>,
     ledger: File,
     incarnation: Mutex<Incarnation>,
-    /// The number of calls to `fsync` that have failed. It is locked during each, if changes are deferred.
-    failed_syncs: Mutex<u32>,
+    syncs: Mutex<SyncCounts>,
+    /// The files whose lease a program holds or may hold, once for each such program.
+    leases: Mutex<Vec<FileName>>,
     unfinished: AtomicUsize,
+}
+
+/// The calls to `fsync` on a mount. Some losses are reported only to the first program that syncs.
+#[derive(Debug, Default)]
+struct SyncCounts {
+    running: u32,
+    failed: u32,
 }
 
 /// The daemon's connection to a kernel that is slow to invalidate, so that programs can overtake a notification.
@@ -69,7 +77,8 @@ impl ClientHost {
             kernel: Arc::default(),
             ledger: tempfile::tempfile().expect("a temporary file can be created"),
             incarnation: Mutex::new(world.history.new_incarnation()),
-            failed_syncs: Mutex::default(),
+            syncs: Mutex::default(),
+            leases: Mutex::default(),
             unfinished: AtomicUsize::new(world.plan.programs.iter().filter(|program| program.client == index).count()),
         })
     }
@@ -84,6 +93,10 @@ impl ClientHost {
 
     pub(crate) fn is_finished(&self) -> bool {
         self.unfinished.load(Ordering::Relaxed) == 0
+    }
+
+    pub(crate) fn may_hold_lease(&self, file: FileName) -> bool {
+        self.leases.lock().contains(&file)
     }
 
     const fn timeout(&self) -> Duration {

@@ -22,6 +22,7 @@ pub(super) struct Connection(Monitor<Queues>);
 #[derive(Debug, Default)]
 struct Queues {
     last_unique: u64,
+    last_request: Duration,
     unread: VecDeque<(u64, Vec<u8>)>,
     pending: BTreeMap<u64, PendingRequest>,
     /// The times during which caches were not kept up to date.
@@ -50,6 +51,7 @@ impl Connection {
         let (sent, (reply, receiver)) = (virtual_os::now(), mpsc::channel());
         self.0.change(|queues| {
             queues.last_unique += 2;
+            queues.last_request = sent;
             let unique = queues.last_unique;
             let request = (unique, arguments.into_request(opcode, unique, node));
             if opcode == Opcode::Init {
@@ -100,6 +102,10 @@ impl Connection {
         });
         let abort = |unique| self.complete(unique, Err(libc::ECONNABORTED)).expect("the request is pending");
         read.into_iter().filter_map(abort).collect()
+    }
+
+    pub(super) fn last_request(&self) -> Duration {
+        self.0.with(|queues| queues.last_request)
     }
 
     pub(super) fn add_delay(&self, time: Range<Duration>) {

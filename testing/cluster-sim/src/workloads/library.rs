@@ -98,10 +98,24 @@ impl LibraryProgram {
     async fn continue_stream(&mut self) -> Result<(), Error> {
         let stream = match self.stream.take() {
             Some(stream) => stream,
-            None => Stream::open(&mut self.context, &self.client).await?,
+            None => self.open_stream().await?,
         };
-        self.stream = stream.round(&mut self.context).await?;
-        Ok(())
+        let result = stream.round(&mut self.context).await.map(|stream| self.stream = stream);
+        if self.stream.is_none() {
+            self.context.forget_lease();
+        }
+        result
+    }
+
+    async fn open_stream(&mut self) -> Result<Stream, Error> {
+        // Most timeouts then hit this call, which leaves no lease in doubt.
+        self.client.stat(path_of(self.context.file)).await?;
+        let result = Stream::open(&mut self.context, &self.client).await;
+        // A request that has timed out may have been applied.
+        if result.as_ref().err().is_none_or(|error| !self.is_contention(error.code())) {
+            self.context.note_lease();
+        }
+        result
     }
 
     /// Makes a capture, or reads and removes the one of an earlier round.

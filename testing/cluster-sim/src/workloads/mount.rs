@@ -1,5 +1,7 @@
 //! Programs that work on a mount. Each is one process with one thread, and closes its file after any error.
 
+mod habits;
+
 use std::ffi::c_int;
 use std::io;
 use std::ops::Range;
@@ -10,10 +12,12 @@ use std::time::Duration;
 use super::program::{Context, FILE_LENGTH};
 use crate::history::{ChangeHandle, Content, Effect, Grant, Moment, Read, payload};
 use crate::kernel::{FuseKernel, LockKind, OpenFile, PAGE};
-use crate::plan::{FileName, Workload};
+use crate::plan::{FileName, Habit, Workload};
 
 /// The two seconds by which a cache may lag, and a second for delays of the network and of threads.
 const CACHE_BOUND: Duration = Duration::from_secs(3);
+/// The same for the 17 seconds by which a mapping may lag, while its mount does not probe the leader.
+const IDLE_MAPPING_BOUND: Duration = Duration::from_secs(18);
 /// The errors that other programs can cause without any fault.
 const CONTENTION: [c_int; 3] = [libc::ENOENT, libc::ESTALE, libc::EDEADLK];
 
@@ -74,6 +78,14 @@ impl<'a> MountProgram<'a> {
             self.kernel.drop_caches();
         }
         match self.context.file.workload {
+            Workload::Stream | Workload::Relayed | Workload::Scatter | Workload::Database
+                if matches!(self.context.habit(), Some(Habit::Polls | Habit::PollsMapping)) =>
+            {
+                self.with_descriptor(libc::O_RDONLY, Self::poll)
+            }
+            Workload::Scatter | Workload::Database if self.context.habit() == Some(Habit::Checkpoints) => {
+                self.with_descriptor(libc::O_RDWR, Self::checkpoint)
+            }
             Workload::Publish => self.publish(),
             Workload::Guarded => self.guarded(),
             Workload::Stream | Workload::Relayed => self.with_descriptor(libc::O_RDONLY, Self::read),
@@ -121,19 +133,22 @@ impl<'a> MountProgram<'a> {
         result.and(closed)
     }
 
+    /// Counts a call to `fsync`. Returns its result, and whether no other call can have received the report of a loss instead.
+    fn count_sync(&self, call: impl FnOnce() -> CallResult) -> (CallResult, bool) {
+        let syncs = &self.context.host.syncs;
+        syncs.lock().running += 1;
+        let result = call();
+        let mut syncs = syncs.lock();
+        syncs.running -= 1;
+        syncs.failed += u32::from(result.is_err());
+        (result, syncs.running == 0 && syncs.failed == self.failed_syncs)
+    }
+
     fn sync(&mut self, call: impl FnOnce() -> CallResult) -> CallResult {
-        let (changes, host) = (std::mem::take(&mut self.unconfirmed), &self.context.host);
-        let (result, is_reliable) = if self.is_deferred() {
-            // The loss of a deferred change is reported only to the first program that syncs.
-            let mut failed_syncs = host.failed_syncs.lock();
-            let result = call();
-            *failed_syncs += u32::from(result.is_err());
-            (result, *failed_syncs == self.failed_syncs)
-        } else {
-            (call(), true)
-        };
+        let (changes, (result, is_only_report)) = (std::mem::take(&mut self.unconfirmed), self.count_sync(call));
         match result {
-            Ok(()) if is_reliable => self.context.history.confirm(&changes),
+            // A descriptor always learns of its own lost writes, but not of lost deferred changes.
+            Ok(()) if is_only_report || !self.is_deferred() => self.context.history.confirm(&changes),
             Ok(()) => {}
             Err(_) => self.context.history.abandon(&changes, Duration::ZERO),
         }
@@ -142,8 +157,8 @@ impl<'a> MountProgram<'a> {
 
     /// Notes the failed syncs so far, unless a change since the last sync has done so.
     fn prepare_change(&mut self) {
-        if self.unconfirmed.is_empty() && self.is_deferred() {
-            self.failed_syncs = *self.context.host.failed_syncs.lock();
+        if self.unconfirmed.is_empty() {
+            self.failed_syncs = self.context.host.syncs.lock().failed;
         }
     }
 
@@ -170,10 +185,16 @@ impl<'a> MountProgram<'a> {
         self.change(Effect::Write(range.clone()), |id| file.write(range.start, &payload::bytes(id, range)))
     }
 
-    /// Adds a read that began at `began` to the history.
-    fn record_read(&self, began: Moment, content: Content) {
+    /// Returns the time by which the pages of a mapping may lag now.
+    fn mapping_bound(&self) -> Duration {
+        let attr_timeout = Duration::from_secs(self.context.host.setup.mount.map_or(0, |mount| mount.attr_timeout_s));
+        if self.kernel.idle_time() + CACHE_BOUND < attr_timeout { CACHE_BOUND } else { IDLE_MAPPING_BOUND }
+    }
+
+    /// Adds a read that began at `began` to the history. Its caches may lag by `bound`.
+    fn record_read(&self, began: Moment, bound: Duration, content: Content) {
         let Context { history, file, host, .. } = &self.context;
-        let fresh = self.kernel.fresh_as_of(began, CACHE_BOUND);
+        let fresh = self.kernel.fresh_as_of(began, bound);
         let as_of = self.grant.map_or(fresh, |grant| grant.follows.max(fresh));
         let grant = self.grant.filter(|_| file.workload == Workload::Locked);
         let incarnation = Some(*host.incarnation.lock());
@@ -188,14 +209,19 @@ impl<'a> MountProgram<'a> {
         if self.context.random.one_in(10) {
             return self.read_through_copy(file, range);
         }
-        let (began, is_mapped) = (self.context.history.now(), self.context.random.one_in(self.maps_one_in));
-        let discarded_replies = file.discarded_replies();
+        let is_mapped = self.context.random.one_in(self.maps_one_in);
+        self.read_range(file, range, is_mapped)
+    }
+
+    fn read_range(&self, file: &OpenFile<'a>, range: Range<u64>, is_mapped: bool) -> CallResult {
+        let (began, discarded_replies) = (self.context.history.now(), file.discarded_replies());
+        let bound = if is_mapped { self.mapping_bound() } else { CACHE_BOUND };
         let bytes = if is_mapped { file.read_mapped(range.clone()) } else { file.read(range.clone()) }?;
         // A mapping does not learn that the file has grown. A read may miss it once, unless the file itself is locked.
         let knows_size =
             file.discarded_replies() == discarded_replies || self.context.file.workload == Workload::Locked;
         let is_end = !is_mapped && knows_size && (bytes.len() as u64) < range.end - range.start;
-        self.record_read(began, Content::Bytes { offset: range.start, bytes, is_end });
+        self.record_read(began, bound, Content::Bytes { offset: range.start, bytes, is_end });
         Ok(())
     }
 
@@ -206,7 +232,7 @@ impl<'a> MountProgram<'a> {
         copy.close()?;
         let (length, mut bytes) = bytes?;
         bytes.resize(length as usize, 0);
-        self.record_read(began, Content::Bytes { offset: range.start, bytes, is_end: false });
+        self.record_read(began, CACHE_BOUND, Content::Bytes { offset: range.start, bytes, is_end: false });
         self.kernel.unlink(&name)
     }
 
@@ -363,7 +389,7 @@ impl<'a> MountProgram<'a> {
             Err(libc::ENOENT) => Content::Missing,
             Err(errno) => return Err(errno),
         };
-        self.record_read(began, content);
+        self.record_read(began, CACHE_BOUND, content);
         Ok(())
     }
 }

@@ -12,7 +12,7 @@ use virtual_os::Random;
 use super::ClientHost;
 use crate::history::{ChangeHandle, Effect, Grant, History, payload};
 use crate::outcome::Oracle;
-use crate::plan::{FileName, Program, Workload};
+use crate::plan::{FileName, Habit, Program, Workload};
 
 /// The length of the files that are written at random offsets. It is small, so that writers meet.
 pub(super) const FILE_LENGTH: u64 = 160 << 10;
@@ -58,6 +58,20 @@ impl Context {
     /// Returns whether extending a file leaves the writes of others alone. Below the highest level, it writes a zero.
     pub(super) fn can_grow(&self) -> bool {
         self.host.world.plan.cluster.is_highest_level()
+    }
+
+    pub(super) const fn habit(&self) -> Option<Habit> {
+        self.program.habit
+    }
+
+    pub(super) fn note_lease(&self) {
+        self.host.leases.lock().push(self.file);
+    }
+
+    pub(super) fn forget_lease(&self) {
+        let mut leases = self.host.leases.lock();
+        let index = leases.iter().position(|&file| file == self.file).expect("the lease was noted");
+        leases.swap_remove(index);
     }
 
     pub(super) fn finish(&self) {

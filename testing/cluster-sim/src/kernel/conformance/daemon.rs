@@ -58,7 +58,7 @@ impl Daemon {
             let notified = action.and_then(|action| daemon.perform(action)).map_or(Ok(()), |(code, body)| {
                 // The byte of a store is counted but missing.
                 let result = send(device, code, 0, &body.0, (code == NOTIFY_STORE).into());
-                // Linux keeps expired negative dentries where the model has none. No call can tell them apart.
+                // Linux keeps expired negative dentries where the model has none. Both give the same results.
                 if (code, result) == (NOTIFY_ENTRY, Err(libc::ENOENT)) { Ok(()) } else { result }
             });
             if !WITHOUT_REPLY.contains(&opcode) {
