@@ -99,11 +99,10 @@ impl Copies {
             return Err(mark.failure(&hosts_of(&files), "after a sync"));
         }
         debug!("copies are counted");
-        // A replica's name ends with its generation. An earlier block can have the same bytes beyond its end, from a
-        // pipeline that failed. The name of a container shows no block.
-        let block = |name: &str| name.rsplit_once('-').map(|(block, _)| block.to_owned());
-        let last_block = files.iter().filter_map(|(name, _)| block(name)).max();
-        files.retain(|(name, _)| last_block.is_some() && block(name) == last_block);
+        // A replica's name consists of its block and its generation. An earlier block or generation can have the same bytes,
+        // from a pipeline that failed before they were acknowledged. The name of a container has neither.
+        let newest = files.iter().map(|(name, _)| name.clone()).filter(|name| name.contains('-')).max();
+        files.retain(|(name, _)| Some(name) == newest.as_ref());
         mark.holders = hosts_of(&files);
         state.marks.push(mark);
         Ok(())
