@@ -4,4 +4,5 @@ pub(crate) mod feed_signals;
 pub(crate) mod locks;
 pub(crate) mod server_reports;
 pub(crate) mod sessions;
+pub(crate) mod stream_order;
 pub(crate) mod watches;

@@ -191,6 +191,7 @@ pub(crate) fn open(
             kept_writes: ServerReports::default(),
             lost_writes: tokio::sync::Mutex::default(),
             next_stream: AtomicU64::new(1),
+            stream_order: Arc::default(),
         },
         sign_on,
         keyring: datanodes.keyring.clone(),

@@ -43,6 +43,7 @@ use self::progress::{MemberProgress, PROGRESS_INTERVAL};
 use super::ServiceContext;
 use super::access::Requester;
 use crate::audit::{AuditRecord, AuditSource};
+use crate::clients::stream_order::SessionStreams;
 use crate::readers::{QueryPart, QueryResults, TaggedQuery};
 use crate::rpc::peer::RpcPeer;
 use crate::state::raft::{EntryRequests, Leadership, ProposalResults, RaftRefusal};
@@ -101,6 +102,7 @@ impl MetadataService {
             reads_only: false,
             level: ClusterLevel::FIRST,
             stream_id: self.0.clients.next_stream.fetch_add(1, Ordering::Relaxed),
+            session_streams: None,
             changed: Arc::new(Notify::new()),
         };
         self.0.lifetime.tasks.spawn(client.run());
@@ -154,6 +156,8 @@ struct ClientStream {
     level: ClusterLevel,
     /// The id that distinguishes this stream from others of the same session.
     stream_id: u64,
+    /// Set with the session.
+    session_streams: Option<Arc<SessionStreams>>,
     /// Notified when a watched inode has changed.
     changed: Arc<Notify>,
 }
@@ -363,6 +367,7 @@ impl ClientStream {
         self.service.clients.sessions.touch(session);
         self.service.clients.locks.adopt(session, self.stream_id);
         self.service.clients.watches.adopt(session, self.stream_id);
+        self.session_streams = Some(self.service.clients.stream_order.join(session));
         self.identity.session = Some(session);
     }
 

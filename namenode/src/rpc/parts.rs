@@ -15,6 +15,7 @@ use crate::clients::feed_signals::FeedSignals;
 use crate::clients::locks::LockQueue;
 use crate::clients::server_reports::ServerReports;
 use crate::clients::sessions::SessionActivity;
+use crate::clients::stream_order::StreamOrder;
 use crate::clients::watches::Watches;
 use crate::member::failure::FailureReporter;
 use crate::member::identity::Founder;
@@ -80,6 +81,7 @@ pub(crate) struct ConnectedClients {
     pub(crate) lost_writes: tokio::sync::Mutex<()>,
     /// The id of the next stream.
     pub(crate) next_stream: AtomicU64,
+    pub(crate) stream_order: Arc<StreamOrder>,
 }
 
 /// The handles that track and stop the tasks of the services.

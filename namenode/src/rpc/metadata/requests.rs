@@ -16,7 +16,7 @@ use namespace::user::UserEdit;
 use namespace::{AccessContext, Error, QueryError, class, named_key, query};
 use proto::v1::op::Kind;
 use proto::{SAFE_MODE, v1};
-use tracing::warn;
+use tracing::{debug, warn};
 use types::storage_class::ClassId;
 use types::{Code, ErrorClass, InodeId, Reason, Sequence, SessionId, Timestamp};
 
@@ -59,6 +59,25 @@ impl ClientStream {
             return Ok(());
         }
         self.check_key()?;
+        let batch = match self.session_streams.clone() {
+            Some(streams) => streams.admit(self.stream_id, || self.start_updates(ops)),
+            None => Some(self.start_updates(ops)),
+        };
+        let Some(mut batch) = batch else {
+            debug!("requests have arrived on a stream that their session has left");
+            return Err(StreamEnd::Disconnected);
+        };
+        self.park_feed_reads(&mut batch.reads);
+        let direct_results = self.read(batch.reads);
+        self.reply(batch.replies).await?;
+        match direct_results {
+            Some(results) => self.handle_completions(StreamCompletion::Reads(results)).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Proposes the updates of a batch. Returns its reads, and the replies that are ready.
+    fn start_updates(&mut self, ops: Vec<v1::Op>) -> RequestBatch {
         if let Some(session) = self.identity.session {
             self.service.clients.sessions.touch(session);
         }
@@ -122,14 +141,8 @@ impl ClientStream {
             _ => None,
         }));
         self.work.in_flight += batch.updates.len() + batch.reads.len() + batch.lock_wait_count;
-        self.propose(batch.updates);
-        self.park_feed_reads(&mut batch.reads);
-        let direct_results = self.read(batch.reads);
-        self.reply(batch.replies).await?;
-        match direct_results {
-            Some(results) => self.handle_completions(StreamCompletion::Reads(results)).await,
-            None => Ok(()),
-        }
+        self.propose(std::mem::take(&mut batch.updates));
+        batch
     }
 
     fn decode(
