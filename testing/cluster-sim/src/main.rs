@@ -36,7 +36,8 @@ use anyhow::{Context as _, Result};
 use clap::Parser;
 
 use crate::plan::Plan;
-use crate::search::{Case, Search};
+use crate::runner::Case;
+use crate::search::Search;
 
 /// Simulates clusters under faults. See docs/robustness/cluster-simulation.md.
 #[derive(Debug, Parser)]

@@ -6,8 +6,7 @@
 use anyhow::Result;
 use nonpoison::Mutex;
 
-use crate::runner::in_parallel;
-use crate::search::Case;
+use crate::runner::{Case, in_parallel};
 
 /// Prints each fault when it is found. Returns whether all were found, and no seed fails by itself.
 pub(crate) fn search(jobs: usize, cases: &[Case], names: &[String]) -> Result<bool> {

@@ -13,6 +13,13 @@ use crate::plan::Plan;
 /// A file system in memory, if the machine has one. It also lists directories in the same order everywhere.
 const MEMORY_DIRECTORY: &str = "/dev/shm";
 
+/// A plan, with the name under which its failure is reported.
+#[derive(Debug)]
+pub(crate) struct Case {
+    pub(crate) name: String,
+    pub(crate) plan: Plan,
+}
+
 /// Runs plans on one core.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Runner {

@@ -9,14 +9,8 @@ use nonpoison::Mutex;
 
 use crate::outcome::{Oracle, Outcome};
 use crate::plan::Plan;
-use crate::runner::{Runner, in_parallel};
+use crate::runner::{Case, Runner, in_parallel};
 use crate::{planted, reach, shrink};
-
-#[derive(Debug)]
-pub(crate) struct Case {
-    pub(crate) name: String,
-    pub(crate) plan: Plan,
-}
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Search {
