@@ -1,12 +1,14 @@
 //! Power is lost right after an acknowledgement, which discards all unsynced data on the datanodes and the namenode.
 
 use std::collections::BTreeMap;
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use client::{Client, CreateOptions, Durability, FileWriter};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use integration_tests::{
-    ClusterOptions, Pattern, TestCluster, check_content, containers, no_disks_here, skipped, until,
+    ClusterOptions, Pattern, TestCluster, TestMount, check_content, containers, no_disks_here, no_mounts_here, skipped,
+    until,
 };
 use serde_json::Value;
 use types::{ByteSize, Path};
@@ -15,6 +17,9 @@ const NODES: [&str; 4] = ["nn1", "dn1", "dn2", "dn3"];
 const LENGTH: u64 = 700_000;
 /// The number of unsynced bytes that a recovered file may have in addition.
 const MAX_UNSYNCED: u64 = 300_000;
+/// The commands of the runbook that copy a file up to its first lost byte.
+const SALVAGE: &str = r#": > readable
+for size in 1M 4K 1; do dd if="$FILE" iflag=direct,skip_bytes bs=$size skip="$(stat -c %s readable)" >> readable; done"#;
 
 /// The last operation before the power loss.
 #[derive(Debug, Clone, Copy)]
@@ -132,12 +137,15 @@ async fn acknowledged_data_survives_power_loss() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn runbook_keeps_synced_bytes_before_a_lost_flush() -> Result<()> {
-    if skipped("runbook_keeps_synced_bytes_before_a_lost_flush", &[no_disks_here()]) {
+    if skipped("runbook_keeps_synced_bytes_before_a_lost_flush", &[no_disks_here(), no_mounts_here()]) {
         return Ok(());
     }
     let mut cluster = TestCluster::start(options()).await?;
     let (client, pattern) = (cluster.client().await?, Pattern(1));
-    let mut writer = create_and_write(&client, "log", pattern, Durability::Memory).await?;
+    // All bytes fit into one block: at this level, a sync does not reach earlier ones.
+    let options = CreateOptions { durability: Some(Durability::Memory), ..CreateOptions::default() };
+    let mut writer = client.create(&path("log"), options).await?;
+    writer.write(pattern.bytes(0, LENGTH as usize)).await?;
     writer.sync().await?;
     writer.write(pattern.bytes(LENGTH, MAX_UNSYNCED as usize)).await?;
     writer.flush().await?;
@@ -148,12 +156,16 @@ async fn runbook_keeps_synced_bytes_before_a_lost_flush() -> Result<()> {
     })
     .await?;
 
-    let readable = cluster.ashlar_raw(&["fs", "cat", "/log"]).stdout;
-    ensure!(readable.len() as u64 >= LENGTH, "only {} bytes are readable", readable.len());
-    let local = tempfile::NamedTempFile::new()?;
-    std::fs::write(&local, &readable)?;
-    cluster.ashlar(&["fs", "put", "-f", &local.path().to_string_lossy(), "/log"])?;
-    check_content(&mut client.open(&path("log")).await?, pattern, readable.len() as u64).await?;
+    let (mount, directory) = (TestMount::start(&cluster, &[])?, tempfile::tempdir()?);
+    let mut shell = Command::new("bash");
+    let output = shell.args(["-c", SALVAGE]).env("FILE", mount.path().join("log")).current_dir(&directory).output()?;
+    drop(mount);
+    let readable = directory.path().join("readable");
+    let length = readable.metadata()?.len();
+    ensure!(length >= LENGTH, "only {length} bytes are readable: {}", String::from_utf8_lossy(&output.stderr));
+    cluster.ashlar(&["fs", "rm", "--skip-trash", "/log"])?;
+    cluster.ashlar(&["fs", "put", &readable.to_string_lossy(), "/log"])?;
+    check_content(&mut client.open(&path("log")).await?, pattern, length).await?;
     until("the cluster is healthy", async || Ok(cluster.passes_fsck())).await?;
     drop(writer);
     cluster.finish(&[]).await
