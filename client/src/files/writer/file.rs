@@ -99,7 +99,7 @@ pub(super) struct FileTask {
     awaits_repair: bool,
     /// Whether at least one block has been finished.
     has_finished_block: bool,
-    /// Whether an `AddBlock` has timed out, and may have opened a block that the writer does not know.
+    /// Whether a request has timed out between two pipelines. A block may then be open that the writer does not know.
     has_block_in_doubt: bool,
     /// The state of deferred commits; `None` unless the stream is relayed.
     deferral: Option<CommitDeferral>,
@@ -160,6 +160,7 @@ impl FileTask {
             Ok(Some(reply_sender)) => self.abort(Some(reply_sender)).await,
             Ok(None) => {}
             Err(error) => {
+                self.has_block_in_doubt = matches!(error, Fault::NoAnswer { .. }) && self.pipeline.is_none();
                 fault.set(self.root_cause(error).await).expect("the fault is set only once");
                 // Closing the channel reports the failure to the handle before the cleanup.
                 drop(commands);
@@ -450,9 +451,7 @@ impl FileTask {
         let add =
             v1::AddBlock { inode: self.settings.inode.get(), previous: self.previous.clone(), ..Default::default() };
         let scope = Scope::Lease(self.settings.session);
-        let reply = allocate(&self.client, Op::AddBlock(add), scope, self.started_at, timeout).await;
-        self.has_block_in_doubt |= matches!(reply, Err(Fault::NoAnswer { .. }));
-        match reply?.0 {
+        match allocate(&self.client, Op::AddBlock(add), scope, self.started_at, timeout).await?.0 {
             v1::reply::Result::Block(block) => {
                 self.previous = None;
                 WritableBlock::from_wire(block, self.is_encrypted)
