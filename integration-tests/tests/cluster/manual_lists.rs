@@ -175,6 +175,7 @@ fn runbook_has_a_section_for_every_cause() -> Result<()> {
         "old queue",
         "lost audit lines",
         "stuck journal",
+        "lost flush",
         "full quota",
         "expired cursor",
         "stripes in maintenance",
