@@ -94,7 +94,9 @@ const fn metric(level: Durability) -> &'static str {
 pub(super) async fn write_file(client: Client, path: Path, size: ByteSize, level: Durability) -> anyhow::Result<()> {
     let write = async move {
         let chunk = Bytes::from_iter((0..CHUNK_BYTES).map(|index| (index / 7) as u8));
-        let options = CreateOptions { parents: true, durability: Some(level), ..CreateOptions::default() };
+        // The full blocks of a visible file are synced at every level.
+        let atomic = level == Durability::Memory;
+        let options = CreateOptions { parents: true, atomic, durability: Some(level), ..CreateOptions::default() };
         let mut writer = client.create(&path, options).await?;
         let mut remaining = size.get();
         while remaining > 0 {

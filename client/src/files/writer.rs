@@ -227,8 +227,7 @@ impl FileWriter {
 
     /// Flushes the file and waits until the data is on the disks of all live datanodes of the pipeline.
     ///
-    /// It has no effect on an atomic file that is still buffered in the client because it may fit inline. At the durability
-    /// level `memory` it covers only the open block, because earlier ones were finished without a sync.
+    /// An atomic file exists only once it is closed, so its durability level alone decides what survives a power cut.
     ///
     /// # Errors
     ///

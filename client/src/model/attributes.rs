@@ -136,6 +136,8 @@ fn name_as_text<S: serde::Serializer>(name: &Name, to: S) -> Result<S::Ok, S::Er
 #[serde(rename_all = "lowercase")]
 pub enum Durability {
     /// Bytes count as durable once they are in the memory of all live datanodes of the pipeline.
+    ///
+    /// A file that is not atomic still has its full blocks synced, so that an explicit sync covers all of it.
     Memory,
     /// Bytes are on the disks of enough datanodes when `close` returns.
     #[default]

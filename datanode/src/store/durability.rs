@@ -10,7 +10,8 @@
 //! 4. The ancestors of its directory are synced, unless this process has done so before, and then the directory itself.
 //!    The name is now durable too, and the block may be acknowledged.
 //!
-//! At level memory, steps 2 and 4 are left out. A replica in a [container](super::containers) is written whole, and synced once.
+//! At level memory, steps 2 and 4 are left out unless the replica has been synced. A replica in a
+//! [container](super::containers) is written whole, and synced once.
 
 use std::fs::{self, File};
 use std::io;

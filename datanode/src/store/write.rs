@@ -296,7 +296,8 @@ impl Volume {
     ) -> Result<(), StoreError> {
         let replica = slot.as_ref().expect("the slot holds a replica");
         let generation = replica.generation;
-        let level = replica.level;
+        // An unsynced header or rename could hide the bytes that an earlier sync has acknowledged.
+        let level = if replica.synced.length > 0 { replica.level.max(DurabilityLevel::Close) } else { replica.level };
         let supersedes = replica.supersedes;
         let state = ReplicaFileState::Final { length: ByteSize::new(replica.written.length) };
         let header = self.header(block, generation, replica.max_length, state);

@@ -26,8 +26,8 @@ for size in 1M 4K 1; do dd if="$FILE" iflag=direct,skip_bytes bs=$size skip="$(s
 enum LastOperation {
     /// Closes a file with this durability level.
     Close(Durability),
-    /// Syncs a file with the level `close`.
-    Sync,
+    /// Syncs a file with this durability level.
+    Sync(Durability),
     /// Flushes a file with this durability level.
     Flush(Durability),
 }
@@ -77,7 +77,8 @@ async fn acknowledged_data_survives_power_loss() -> Result<()> {
     let mut durable_files: BTreeMap<&str, (Pattern, u64)> = BTreeMap::new();
     let rounds = [
         ("closed", LastOperation::Close(Durability::Close)),
-        ("synced", LastOperation::Sync),
+        ("synced", LastOperation::Sync(Durability::Close)),
+        ("synced-memory", LastOperation::Sync(Durability::Memory)),
         ("always", LastOperation::Close(Durability::Always)),
         ("flushed", LastOperation::Flush(Durability::Always)),
         ("visible", LastOperation::Flush(Durability::Close)),
@@ -94,8 +95,8 @@ async fn acknowledged_data_survives_power_loss() -> Result<()> {
                 create_and_write(&client, name, pattern, level).await?.close().await?;
                 None
             }
-            LastOperation::Sync => {
-                let mut writer = create_and_write(&client, name, pattern, Durability::Close).await?;
+            LastOperation::Sync(level) => {
+                let mut writer = create_and_write(&client, name, pattern, level).await?;
                 writer.sync().await?;
                 Some(writer)
             }
@@ -113,7 +114,7 @@ async fn acknowledged_data_survives_power_loss() -> Result<()> {
             LastOperation::Close(Durability::Close | Durability::Always) => {
                 durable_files.insert(name, (pattern, LENGTH));
             }
-            LastOperation::Sync | LastOperation::Flush(_) => {
+            LastOperation::Sync(_) | LastOperation::Flush(_) => {
                 client.recover_lease(&path(name), true).await.context("recovering the lease")?;
                 let length = client.stat(&path(name)).await?.length.get();
                 ensure!((LENGTH..=LENGTH + MAX_UNSYNCED).contains(&length), "{name} has {length} bytes");
@@ -142,10 +143,7 @@ async fn runbook_keeps_synced_bytes_before_a_lost_flush() -> Result<()> {
     }
     let mut cluster = TestCluster::start(options()).await?;
     let (client, pattern) = (cluster.client().await?, Pattern(1));
-    // All bytes fit into one block: at this level, a sync does not reach earlier ones.
-    let options = CreateOptions { durability: Some(Durability::Memory), ..CreateOptions::default() };
-    let mut writer = client.create(&path("log"), options).await?;
-    writer.write(pattern.bytes(0, LENGTH as usize)).await?;
+    let mut writer = create_and_write(&client, "log", pattern, Durability::Memory).await?;
     writer.sync().await?;
     writer.write(pattern.bytes(LENGTH, MAX_UNSYNCED as usize)).await?;
     writer.flush().await?;

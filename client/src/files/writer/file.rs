@@ -249,10 +249,10 @@ impl FileTask {
             // Tickets end with their pipeline. This flush may itself end the block.
             self.flush(false).await?;
         }
-        let Some(pipeline) = self.pipeline.as_mut().filter(|_| self.committed_length > 0) else { return Ok(()) };
-        // No later sync reaches this block, and the durability level `memory` finishes without one.
-        pipeline.flush(true).await.map_err(fault)?;
-        self.finish_block().await
+        if self.committed_length == 0 {
+            return Ok(());
+        }
+        self.finish_inner_block().await
     }
 
     /// Commits the finished block, if any, and returns the next command. An idle writer outlasts a refusal of the commit.
@@ -299,7 +299,7 @@ impl FileTask {
         // again, and survives the loss of another hop.
         while self.pipeline.as_ref().is_some_and(|pipeline| pipeline.remaining() == 0 || pipeline.is_degraded()) {
             if self.pending_flushes.is_empty() {
-                self.finish_block().await?;
+                self.finish_inner_block().await?;
             } else {
                 // Tickets end with their pipeline. This flush may itself begin the next block.
                 self.flush(false).await?;
@@ -362,7 +362,7 @@ impl FileTask {
         pipeline.flush(sync).await.map_err(fault)?;
         if pipeline.is_below_min_replicas() {
             // Too few replicas are not durable. End the block so that it is repaired, and continue in a new one.
-            self.finish_block().await?;
+            self.finish_inner_block().await?;
             self.open_block().await?;
         }
         let pipeline = self.pipeline.as_ref().expect("a block is open");
@@ -378,6 +378,17 @@ impl FileTask {
             self.registration = Some(self.client.0.metadata.watching().open_blocks.register(self.settings.inode));
         }
         Ok(())
+    }
+
+    /// Finishes a block that the writer continues behind.
+    async fn finish_inner_block(&mut self) -> Result<(), Fault> {
+        // A later sync must cover this block, but cannot reach it. No crash can show an atomic file before it is closed.
+        if let (Some(pipeline), FileNaming::Named, DurabilityLevel::Memory) =
+            (&mut self.pipeline, &self.naming, self.settings.level)
+        {
+            pipeline.flush(true).await.map_err(fault)?;
+        }
+        self.finish_block().await
     }
 
     /// Finishes the current block, if there is one.

@@ -96,6 +96,18 @@ fn first_durable_write_syncs_unsynced_directories() {
 }
 
 #[test]
+fn synced_replica_is_finished_durably_at_level_memory() {
+    let fixture = RecordedVolume::new();
+    let (block, generation) = (test_block(1), GenStamp::FIRST);
+    let begin = BeginWrite { block, generation, level: DurabilityLevel::Memory, max_length: MAX, resume: None };
+    fixture.volume.begin(&begin).expect("the write starts");
+    fixture.volume.append(block, generation, &[packet(0, b"synced", Flags::SYNC)]).expect("syncs");
+    fixture.take_synced();
+    fixture.volume.append(block, generation, &[packet(0, b"synced", Flags::FINISH)]).expect("finishes");
+    assert_eq!(fixture.take_synced(), ALL);
+}
+
+#[test]
 fn directories_are_synced_again_after_restart() {
     let fixture = RecordedVolume::new();
     fixture.finish(1, DurabilityLevel::Memory);
