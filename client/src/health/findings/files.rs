@@ -120,7 +120,7 @@ fn lost_flush(file: &StuckFile, path: &str) -> HealthFinding {
         "{path} has been in recovery for {}: no responding datanode has all bytes that its lost writer had flushed",
         seconds(file.since)
     );
-    let remedy = "start its datanodes if any is down; otherwise a power cut has lost unsynced bytes, and the runbook shows how to keep the rest";
+    let remedy = "start its datanodes if any is down, and check their disks; otherwise a power cut has lost unsynced bytes, and the runbook shows how to keep the rest";
     let mut finding = HealthFinding::notice(Cause::StuckFile, description, remedy);
     finding.explains.push("no client can write it, or read its end".to_owned());
     finding
