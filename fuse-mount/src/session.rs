@@ -133,6 +133,8 @@ impl Mount {
         start_watchdog: impl FnOnce() -> Option<Watchdog> + Send + 'static,
     ) -> io::Result<Self> {
         files.coherence.set_notifier(session.notifier(), session.as_fd().try_clone_to_owned()?);
+        // Before the first request, so that no lock is granted while these pages are cached.
+        files.drop_inherited_pages();
         let (sender, ended) = oneshot::channel();
         std::thread::Builder::new().name("fuse".to_owned()).spawn(move || {
             let watchdog = start_watchdog();

@@ -9,6 +9,7 @@ use fuser::{INodeNo, Notifier};
 use nonpoison::{Mutex, RwLock};
 use tokio::sync::watch;
 use tracing::debug;
+use types::InodeId;
 
 use super::Coherence;
 use super::kernel_notice::KernelNotice;
@@ -66,6 +67,16 @@ impl Coherence {
         let end = self.notices.state.lock().queue.end();
         let mut progress = self.notices.progress.subscribe();
         progress.wait_for(|progress| *progress >= end).await.map(drop).expect("the sender is a field of `self`");
+    }
+
+    /// Drops the pages of files that this process does not track, and then runs `done`.
+    pub(crate) fn drop_untracked_pages(&self, inodes: Vec<InodeId>, done: impl FnOnce() + Send + 'static) {
+        let Some(coherence) = self.this.upgrade().filter(|_| !inodes.is_empty()) else { return };
+        self.notify(inodes.into_iter().map(KernelNotice::Pages));
+        self.runtime.spawn(async move {
+            coherence.flush_notices().await;
+            done();
+        });
     }
 
     /// Waits for the notices in flight, and discards all later ones. During a handover, a notice could block on a

@@ -57,6 +57,8 @@ pub(crate) struct OpenFileHandle {
     pub(crate) hold: Arc<FileHold>,
     /// The record for a successor of this mount, shared like `hold`.
     pub(crate) ledger_entry: Option<Arc<LedgerEntry>>,
+    /// Makes a successor drop the pages of the file.
+    _open_mark: Option<LedgerEntry>,
 }
 
 /// A file that is open here or has dirty data.
@@ -276,6 +278,7 @@ impl FileTable {
             write_sessions: WriteSessions::default(),
             hold: Arc::new(hold),
             ledger_entry: writers.map(|writers| Arc::new(writers.reserve(inode, FileHandle(handle)))),
+            _open_mark: self.writers.as_ref().map(|writers| writers.mark_open(inode)),
         });
         self.open.lock().insert(handle, open_file);
         FileHandle(handle)
@@ -302,6 +305,14 @@ impl FileTable {
             warn!(%inode, "an earlier mount process ended while writing this file; unsynced writes are lost");
             losses.add_inherited(inode);
         }
+    }
+
+    /// Drops the pages of the files that were open in predecessors, so that their reads fail instead of returning old bytes.
+    pub(crate) fn drop_inherited_pages(&self) {
+        let Some(writers) = &self.writers else { return };
+        let (inodes, marks) = writers.take_inherited_marks();
+        // If this process is killed first, its successor needs the marks.
+        self.coherence.drop_untracked_pages(inodes, move || drop(marks));
     }
 
     /// Marks the lost writes of a predecessor's handle as reported. Called on close and sync, whose failure reports the

@@ -6,6 +6,8 @@
 //!
 //! A *flag* is a slot with a reserved handle. It is set while deferred changes are uncommitted or a loss is unreported, and
 //! makes a successor fail its next barrier.
+//!
+//! A *mark* names a file that is open. The kernel serves its cached pages without a request, so a successor must drop them.
 
 use std::collections::{HashMap, HashSet};
 use std::fs::File;
@@ -23,6 +25,8 @@ use types::InodeId;
 const SLOT_SIZE: usize = 16;
 /// The content of a flag. No file has this inode, so a successor of version 0.4.0 fails no call for it.
 const FLAG: (InodeId, FileHandle) = (InodeId::ROOT, FileHandle(u64::MAX));
+/// The inode field of a mark, for the same reason. Its handle field holds the open file.
+const MARK: InodeId = InodeId::ROOT;
 
 /// The ledger of one mount, across its processes.
 #[derive(Debug)]
@@ -37,8 +41,10 @@ struct Slots {
     free: Vec<u64>,
     /// The handles of killed processes whose loss has not been reported, each with its slot.
     lost: HashMap<InodeId, Vec<(FileHandle, u64)>>,
-    /// The flags that this process has set.
-    flags: HashSet<u64>,
+    /// The marks of earlier processes, each with its slot.
+    inherited_marks: Vec<(InodeId, u64)>,
+    /// The slots of flags and marks, which outlast a handover.
+    kept: HashSet<u64>,
     /// The recorded handles of this process, by inode and slot.
     unsynced: HashMap<InodeId, HashMap<u64, UnsyncedWrites>>,
     /// The number of writes that have ended.
@@ -129,7 +135,13 @@ impl WriterLedger {
                 0 => slots.free.push(slot),
                 entry => {
                     let handle = FileHandle((entry >> 64) as u64);
-                    slots.lost.entry(InodeId::new(entry as u64)).or_default().push((handle, slot));
+                    let inode = InodeId::new(entry as u64);
+                    if inode == MARK && (inode, handle) != FLAG {
+                        slots.inherited_marks.push((InodeId::new(handle.0), slot));
+                        slots.kept.insert(slot);
+                    } else {
+                        slots.lost.entry(inode).or_default().push((handle, slot));
+                    }
                 }
             }
         }
@@ -158,6 +170,25 @@ impl WriterLedger {
         entry
     }
 
+    /// Marks a file as open until the result is dropped.
+    pub(crate) fn mark_open(self: &Arc<Self>, inode: InodeId) -> LedgerEntry {
+        let entry = self.record(MARK, FileHandle(inode.get()));
+        self.slots.lock().kept.insert(entry.slot);
+        entry
+    }
+
+    /// Returns the files that were open in earlier processes, and their marks.
+    pub(crate) fn take_inherited_marks(self: &Arc<Self>) -> (Vec<InodeId>, Vec<LedgerEntry>) {
+        let marks = std::mem::take(&mut self.slots.lock().inherited_marks);
+        let entry = |inode: InodeId, slot| LedgerEntry {
+            ledger: self.clone(),
+            slot,
+            inode: MARK,
+            handle: FileHandle(inode.get()),
+        };
+        marks.into_iter().map(|(inode, slot)| (inode, entry(inode, slot))).unzip()
+    }
+
     pub(crate) fn begin_sync(&self) -> SyncStart {
         SyncStart(self.slots.lock().ended_writes)
     }
@@ -179,7 +210,7 @@ impl WriterLedger {
         let mut entry = None;
         move |is_set| {
             let new_entry = is_set.then(|| ledger.record(FLAG.0, FLAG.1));
-            ledger.slots.lock().flags.extend(new_entry.as_ref().map(|entry| entry.slot));
+            ledger.slots.lock().kept.extend(new_entry.as_ref().map(|entry| entry.slot));
             drop(std::mem::replace(&mut entry, new_entry));
         }
     }
@@ -218,7 +249,7 @@ impl WriterLedger {
         let slots = self.slots.lock();
         let lost: HashSet<_> = slots.lost.values().flatten().map(|(_, slot)| *slot).collect();
         (0..slots.count)
-            .filter(|slot| !lost.contains(slot) && !slots.flags.contains(slot))
+            .filter(|slot| !lost.contains(slot) && !slots.kept.contains(slot))
             .for_each(|slot| self.write(slot, 0));
     }
 
@@ -226,7 +257,7 @@ impl WriterLedger {
         // Clear the slot before freeing it, because another thread may reuse it immediately.
         self.write(slot, 0);
         let mut slots = self.slots.lock();
-        slots.flags.remove(&slot);
+        slots.kept.remove(&slot);
         slots.free.push(slot);
     }
 
@@ -263,6 +294,20 @@ mod tests {
         let second = successor(&first);
         assert!(has_inherited_flag(&second) && second.lost_files().is_empty());
         assert!(!has_inherited_flag(&successor(&second)));
+    }
+
+    #[test]
+    fn open_file_is_marked_until_a_successor_drops_its_mark() {
+        let [open, closed] = [5, 6].map(InodeId::new);
+        let first = Arc::new(WriterLedger::create().expect("a memory file"));
+        let _open = first.mark_open(open);
+        drop(first.mark_open(closed));
+        first.erase_own_handles();
+        let second = successor(&first);
+        assert!(!has_inherited_flag(&second) && second.lost_files().is_empty());
+        second.erase_own_handles();
+        assert_eq!(successor(&second).take_inherited_marks().0, [open]);
+        assert_eq!(successor(&second).take_inherited_marks().0, []);
     }
 
     #[test]
