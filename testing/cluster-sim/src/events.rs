@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
 use std::sync::{Arc, mpsc};
+use std::thread::Thread;
 use std::time::Duration;
 
 use nonpoison::Mutex;
@@ -30,7 +31,7 @@ struct EventState {
     /// The faults that wait.
     waiting: Vec<(Trigger, mpsc::Sender<Host>)>,
     leader: Option<Host>,
-    deletions: Option<mpsc::Sender<()>>,
+    deletion_watcher: Option<Thread>,
 }
 
 impl Events {
@@ -49,11 +50,9 @@ impl Events {
         receiver.recv_timeout(timeout).ok()
     }
 
-    /// Returns a channel that receives a message whenever a datanode has deleted a replica.
-    pub(crate) fn deletions(&self) -> mpsc::Receiver<()> {
-        let (sender, receiver) = mpsc::channel();
-        self.0.lock().deletions = Some(sender);
-        receiver
+    /// Unparks the calling thread whenever a datanode has deleted a replica. A channel would stay locked if its sender were killed.
+    pub(crate) fn watch_deletions(&self) {
+        self.0.lock().deletion_watcher = Some(std::thread::current());
     }
 
     pub(crate) fn note_change(&self) {
@@ -90,9 +89,9 @@ impl Events {
         if message == NEW_LEADER {
             state.leader = Some(host);
         }
-        let deletions = state.deletions.clone().filter(|_| message == DELETION);
+        let watcher = state.deletion_watcher.clone().filter(|_| message == DELETION);
         drop(state);
-        deletions.into_iter().for_each(|sender| sender.send(()).expect("the receiver never ends"));
+        watcher.iter().for_each(Thread::unpark);
         self.fire(|trigger| can_trigger && matches!(trigger, Trigger::Event(limit) if count <= limit));
     }
 }

@@ -82,11 +82,11 @@ fn direct(world: &'static World, root: &Path) -> Result<(), Failure> {
             sleep(RESTART_INTERVAL);
         }
     });
-    let deletions = world.events.deletions();
     thread::spawn(move || {
+        world.events.watch_deletions();
         loop {
             // A replica can also vanish without an event.
-            deletions.recv_timeout(COUNT_INTERVAL).ok();
+            thread::park_timeout(COUNT_INTERVAL);
             world.copies.check().unwrap_or_else(|failure| world.fail(failure));
         }
     });
