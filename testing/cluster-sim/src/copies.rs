@@ -110,7 +110,8 @@ impl Copies {
 
     /// Checks that no replica has disappeared before its replacement exists.
     pub(crate) fn check(&self) -> Result<(), Failure> {
-        let wanted = if self.plan.cluster.is_highest_level() { WANTED_COPIES } else { SYNCED_COPIES };
+        // Below the highest level, the replica that a pipeline leaves out is deleted at once, even if only one other remains.
+        let wanted = if self.plan.cluster.is_highest_level() { WANTED_COPIES } else { 1 };
         let CopyState { disks, marks, has_loss: false } = &mut *self.state.lock() else { return Ok(()) };
         for mark in marks {
             let hosts = hosts_of(&mark.find(disks));
