@@ -88,7 +88,9 @@ pub(super) struct ClockVote {
     voted: Option<ClockReading>,
     standing: ClockStanding,
     last_confirmed: Option<ClockOffset>,
-    /// The clock to use while the local one is disputed.
+    /// The local clock at the last vote that let it be used.
+    last_used: Option<ClockOffset>,
+    /// The clock to use while the local one is disputed or has jumped during the start.
     substitute: ClockOffset,
 }
 
@@ -103,6 +105,7 @@ impl ClockVote {
             voted: None,
             standing: ClockStanding::Starting,
             last_confirmed: None,
+            last_used: None,
             substitute: start.offset,
         }
     }
@@ -128,7 +131,10 @@ impl ClockVote {
         {
             self.vote(own);
         }
-        (if self.standing == ClockStanding::Disputed { self.substitute.time_at(boot) } else { system }, self.standing)
+        match self.standing {
+            ClockStanding::Confirmed | ClockStanding::Unverified => (system, self.standing),
+            ClockStanding::Starting | ClockStanding::Disputed => (self.substitute.time_at(boot), self.standing),
+        }
     }
 
     fn vote(&mut self, own: ClockReading) {
@@ -136,11 +142,13 @@ impl ClockVote {
         self.readings.retain(|_, reading| reading.at + READING_LIFETIME >= newest);
         let standing = self.judge(own);
         match standing {
-            ClockStanding::Confirmed => self.last_confirmed = Some(own.offset),
+            ClockStanding::Confirmed => (self.last_confirmed, self.last_used) = (Some(own.offset), Some(own.offset)),
+            ClockStanding::Unverified => self.last_used = Some(own.offset),
             ClockStanding::Disputed => {
                 self.substitute = self.last_confirmed.unwrap_or_else(|| self.estimate(own.offset))
             }
-            ClockStanding::Starting | ClockStanding::Unverified => {}
+            // A member that has begun to serve stamps further commands until the raft thread notices this standing.
+            ClockStanding::Starting => self.substitute = self.last_used.unwrap_or(own.offset),
         }
         match (self.standing == ClockStanding::Disputed, standing == ClockStanding::Disputed) {
             (false, true) => {

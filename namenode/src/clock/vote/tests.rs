@@ -55,6 +55,14 @@ fn jump_of_the_local_clock_is_ignored_until_the_others_follow() {
 }
 
 #[test]
+fn jump_right_after_a_restart_is_ignored() {
+    let mut fixture = VoteFixture::start(0, 3);
+    assert_eq!((fixture.read(0), fixture.read(365 * DAY)), ((0, Unverified), (0, Starting)));
+    fixture.hear(0, &[0, 0]);
+    assert_eq!((fixture.read(0), fixture.read(365 * DAY)), ((0, Confirmed), (0, Starting)));
+}
+
+#[test]
 fn cluster_that_was_off_for_a_month_has_the_right_time_despite_one_wrong_clock() {
     for others in [1, 2, 4] {
         for error in [3650 * DAY, -3650 * DAY] {
