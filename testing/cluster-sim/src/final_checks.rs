@@ -56,7 +56,7 @@ impl FinalChecks<'_> {
         }
         wait_until(RECOVERY_TIMEOUT, || self.check_leases_released()).map_err(liveness)?;
         wait_until(RECOVERY_TIMEOUT, || self.recover_old_streams()).map_err(liveness)?;
-        self.await_health().map_err(liveness)?;
+        self.await_health().or_else(|problem| self.rewind_time(problem)).map_err(liveness)?;
         self.cluster.world.copies.check_healthy()?;
         self.read_all().map_err(liveness)?;
         history.check()?;
@@ -149,6 +149,14 @@ impl FinalChecks<'_> {
             // Damage that the check finds is repaired, and shows in a later scan.
             self.operator.runtime.block_on(self.operator.verify()).inspect_err(|_| since = virtual_os::now())
         })
+    }
+
+    /// Follows the advice of `doctor` if several faults at once have put the time ahead. Returns any other `problem`.
+    fn rewind_time(&self, problem: anyhow::Error) -> Result<Vec<Vec<String>>> {
+        let Operator { runtime, client, .. } = self.operator;
+        let is_rewound = self.cluster.world.is_rough.load(Ordering::Relaxed)
+            && runtime.block_on(client.admin().rewind_time()).is_ok_and(|difference| !difference.is_zero());
+        if is_rewound { self.await_health() } else { Err(problem) }
     }
 
     fn read_all(&self) -> Result<()> {
