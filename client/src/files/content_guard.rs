@@ -53,6 +53,12 @@ impl ContentGuard {
         self.update(|state| state.is_armed = is_armed);
     }
 
+    /// Returns whether the guard is armed, and these attributes show a change that it has not accepted.
+    pub fn may_refuse(&self, file: &Attributes) -> bool {
+        let state = self.state.lock();
+        state.is_armed && file.ctime > state.ctime
+    }
+
     fn update(&self, change: impl FnOnce(&mut GuardState)) {
         let mut state = self.state.lock();
         change(&mut state);

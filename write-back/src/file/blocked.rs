@@ -48,6 +48,17 @@ impl BufferedFile {
         }
     }
 
+    /// Waits until kept data is stored or discarded, if the file has changed since its failure was reported. A read would
+    /// otherwise return that data in place of what another client has written.
+    pub(super) async fn settle_contested_data(self: &Arc<Self>) {
+        let is_contested = self.guard.may_refuse(&self.lock().attributes);
+        // Blocked data may wait for hours, and its file must stay readable.
+        if is_contested && !self.is_blocked() {
+            // A loss is reported by the next write, sync or close.
+            let _ = self.context.uploader.while_progressing(self.wait_until_stored()).await;
+        }
+    }
+
     /// Waits until the file is blocked, and returns the cause.
     pub async fn blocked(&self) -> ErrorClass {
         self.wait_for(|progress| progress.blocked.is_some())

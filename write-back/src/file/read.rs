@@ -35,7 +35,8 @@ impl BufferedFile {
     }
 
     /// Returns the `length` bytes at `offset`, or fewer at the end of the file.
-    pub async fn read(&self, offset: u64, length: u32) -> Result<Bytes, Error> {
+    pub async fn read(self: &Arc<Self>, offset: u64, length: u32) -> Result<Bytes, Error> {
+        self.settle_contested_data().await;
         let has_blocked_appends = match self.flush_appends().await {
             Err(Error::Engine(Cause::Blocked(_))) => true,
             flushed => flushed.map(|_| false)?,
