@@ -137,7 +137,7 @@ fn name_as_text<S: serde::Serializer>(name: &Name, to: S) -> Result<S::Ok, S::Er
 pub enum Durability {
     /// Bytes count as durable once they are in the memory of all live datanodes of the pipeline.
     ///
-    /// A file that is not atomic still has its full blocks synced, so that an explicit sync covers all of it.
+    /// A file that is not atomic still has its full blocks synced, so that a sync covers all bytes of its writer.
     Memory,
     /// Bytes are on the disks of enough datanodes when `close` returns.
     #[default]
