@@ -226,7 +226,7 @@ impl Objects {
     ///
     /// Returns the errors of [`Self::put`]. They may instead come from a later write or from `finish`.
     pub async fn writer(&self, bucket: &str, key: &[u8], size_hint: Option<u64>) -> Result<ObjectWriter, Error> {
-        ObjectWriter::create(self.0.clone(), bucket, key, size_hint).await
+        ObjectWriter::create(self.0.clone(), bucket, key, size_hint, None).await
     }
 
     fn client(&self) -> &Client {

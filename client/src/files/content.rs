@@ -6,6 +6,7 @@
 use bytes::Bytes;
 use proto::v1;
 use proto::v1::op::Kind as Op;
+use transfer::DurabilityLevel;
 use transfer::frame::MAX_DATA;
 use transfer::message::MAX_BLOCK;
 use types::{ByteSize, Code, InodeId, Timestamp};
@@ -82,7 +83,7 @@ impl Client {
     /// Stores bytes as a block that does not belong to a file yet.
     ///
     /// Pass the [`Copies`] of the file that the block is meant for, and add the block to that file with
-    /// [`Self::commit`]. A block holds from 1 byte to 4 GiB. If `durability` is `None`, the cluster's default applies.
+    /// [`Self::commit`]. A block holds from 1 byte to 4 GiB. If `durability` is `None`, the level is `close`.
     ///
     /// Call it on the result of [`Self::for_blocks_of`]. Otherwise the block is stored in plaintext, or under the key of
     /// [`Self::with_encryption_key`], and a file with another key refuses it.
@@ -102,7 +103,7 @@ impl Client {
         copies: Copies,
         durability: Option<Durability>,
     ) -> Result<StoredBlock, Error> {
-        let stored = store(self, pieces, copies, level(self, durability)).await;
+        let stored = store(self, pieces, copies, edit_level(self, durability)).await;
         stored.map_err(|fault| Error::new("store", "a block", fault))
     }
 
@@ -413,7 +414,7 @@ impl Client {
             let piece = data.split_to(data.len().min(max_length));
             let length = piece.len() as u64;
             edits.push(Edit::Block { offset, length, block: blocks.len(), block_offset: 0 });
-            blocks.push(store(&client, vec![piece], file.copies(), level(self, options.durability)).await?);
+            blocks.push(store(&client, vec![piece], file.copies(), edit_level(self, options.durability)).await?);
             offset = offset.saturating_add(length);
         }
         Ok((blocks, edits))
@@ -498,6 +499,12 @@ fn wire_edit(edit: &Edit, blocks: &[StoredBlock]) -> Result<v1::Edit, Fault> {
             v1::Edit { offset: *offset, content: content.to_vec(), ..Default::default() }
         }
     })
+}
+
+/// Returns the level of a block that edits a file. No later sync can reach it, and it may replace durable bytes, so the cluster's
+/// default does not apply.
+fn edit_level(client: &Client, durability: Option<Durability>) -> DurabilityLevel {
+    level(client, durability.or(Some(Durability::Close)))
 }
 
 pub(super) fn terms(options: ContentOptions) -> v1::ContentTerms {

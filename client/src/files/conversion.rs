@@ -69,7 +69,8 @@ impl Client {
         content: Bytes,
         options: ContentOptions,
     ) -> Result<Option<Bytes>, Fault> {
-        let (blocks, edits) = self.store_pieces(file, 0, content.clone(), options).await?;
+        // Inline content is durable, whatever level the change behind it asks for.
+        let (blocks, edits) = self.store_pieces(file, 0, content.clone(), ContentOptions::default()).await?;
         let keep_mtime = ContentOptions { mtime: Some(file.mtime), ..options };
         match self.try_commit(place, &blocks, &edits, false, Some(content.clone()), keep_mtime).await {
             Ok(_) => {

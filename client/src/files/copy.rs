@@ -17,7 +17,7 @@ use crate::files::range_copy::copy_range;
 use crate::files::reader::{FileReader, FirstPage, fetch_block_map};
 use crate::files::unnamed::UnnamedFile;
 use crate::files::writer::put_inline;
-use crate::model::attributes::Attributes;
+use crate::model::attributes::{Attributes, Durability};
 use crate::model::content_pin::ContentPin;
 use crate::model::error::{Error, Fault, protocol_fault};
 use crate::model::options::{ContentOptions, CreateOptions};
@@ -169,8 +169,11 @@ impl Client {
     async fn copy_bytes(&self, from: &Place, to: &Place, options: &CreateOptions) -> Result<Attributes, Error> {
         let mut reader = self.open_pinned(from).await?;
         let size_hint = Some(reader.attributes().length.get());
+        // A move removes the source next.
+        let durability = options.durability.or(Some(Durability::Close));
         // An atomic writer that is dropped discards its file.
-        let mut writer = self.create(to, CreateOptions { atomic: true, size_hint, ..options.clone() }).await?;
+        let mut writer =
+            self.create(to, CreateOptions { atomic: true, size_hint, durability, ..options.clone() }).await?;
         while let Some(chunk) = reader.next_chunk().await? {
             writer.write(chunk).await?;
         }

@@ -55,7 +55,7 @@ pub struct CreateOptions {
     pub replication: Option<u8>,
     /// The maximum length of a block; `None` means the cluster's default.
     pub block_size: Option<ByteSize>,
-    /// The durability level; `None` means the cluster's default.
+    /// The durability level; `None` means the cluster's default, and `close` for a copy.
     pub durability: Option<Durability>,
     /// Whether the file gets its name only when it is closed. Defaults to `false`.
     ///
@@ -182,6 +182,6 @@ pub struct ContentOptions {
     pub mtime: Option<Timestamp>,
     /// Whether to clear the setuid and setgid bits, as a write by any user except the superuser does.
     pub clear_suid: bool,
-    /// The durability level of new blocks; `None` means the cluster's default.
+    /// The durability level of new blocks; `None` means `close`, because no later sync reaches them.
     pub durability: Option<Durability>,
 }

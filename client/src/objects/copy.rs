@@ -6,10 +6,11 @@ use types::{Code, Reason, VersionId};
 
 use super::encryption::customer_key_attributes;
 use super::{
-    Condition, Found, MAX_ATTEMPTS, ObjectLock, ObjectReader, Objects, Properties, PutOptions, RenameConditions,
-    Source, Stored, TAGS, Versioned, display_name, versions, writer,
+    Condition, Found, MAX_ATTEMPTS, ObjectLock, ObjectReader, ObjectWriter, Objects, Properties, PutOptions,
+    RenameConditions, Source, Stored, TAGS, Versioned, display_name, versions, writer,
 };
 use crate::boxed;
+use crate::model::attributes::Durability;
 use crate::model::error::{Error, Fault};
 use crate::model::wire;
 
@@ -150,7 +151,9 @@ impl Objects {
         lock: ObjectLock,
     ) -> Result<Versioned<Stored>, Error> {
         let length = source.found().attributes.length.get();
-        let mut writer = self.writer(bucket, key, Some(length)).await?;
+        // A move removes the source next.
+        let durability = Some(Durability::Close);
+        let mut writer = ObjectWriter::create(self.0.clone(), bucket, key, Some(length), durability).await?;
         while let Some(chunk) = source.next_chunk().await? {
             writer.write(chunk).await?;
         }

@@ -15,7 +15,7 @@ use crate::client::Client;
 use crate::files::content::{Edit, max_block_length};
 use crate::files::reader::FileReader;
 use crate::files::status::InodeStatus;
-use crate::model::attributes::Attributes;
+use crate::model::attributes::{Attributes, Durability};
 use crate::model::error::Error;
 use crate::model::options::{ContentOptions, CreateOptions, XattrMode};
 use crate::objects::CUSTOMER_KEY_MARK;
@@ -46,6 +46,8 @@ impl ContentCopier<'_> {
             gid: Some(original.gid),
             replication: self.shares_blocks.then_some(original.replication),
             block_size: self.shares_blocks.then_some(original.block_size),
+            // A later run would not copy the file again.
+            durability: Some(Durability::Close),
             atomic: true,
             mtime: Some(original.mtime),
             size_hint: Some(length),

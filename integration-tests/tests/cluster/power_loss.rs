@@ -1,10 +1,12 @@
 //! Power is lost right after an acknowledgement, which discards all unsynced data on the datanodes and the namenode.
 
 use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Write as _;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use client::{Client, CreateOptions, Durability, FileWriter};
+use client::{AppendOptions, Client, ContentOptions, CreateOptions, Durability, FileWriter};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use integration_tests::{
     ClusterOptions, Pattern, TestCluster, TestMount, check_content, containers, no_disks_here, no_mounts_here, skipped,
@@ -134,6 +136,53 @@ async fn acknowledged_data_survives_power_loss() -> Result<()> {
         client.close().await?;
     }
     cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn default_level_memory_risks_only_new_unsynced_bytes() -> Result<()> {
+    const INLINE: u64 = 1000;
+    if skipped("default_level_memory_risks_only_new_unsynced_bytes", &[no_disks_here(), no_mounts_here()]) {
+        return Ok(());
+    }
+    let mut cluster = TestCluster::start(options().with("ASHLAR_NAMENODE__DURABILITY", "memory")).await?;
+    let (client, pattern) = (cluster.client().await?, Pattern(1));
+    let bytes = |start: u64, end: u64| pattern.bytes(start, (end - start) as usize);
+
+    let mount = TestMount::start(&cluster, &[])?;
+    let mut file = File::create(mount.path().join("mounted"))?;
+    file.write_all(&bytes(0, LENGTH))?;
+    file.sync_all()?;
+    drop(file);
+    mount.finish().await?;
+
+    for name in ["edited", "grown"] {
+        client.put(path(name), bytes(0, INLINE), CreateOptions::default()).await?;
+    }
+    let in_memory = ContentOptions { durability: Some(Durability::Memory), ..ContentOptions::default() };
+    client.write_at(path("edited"), INLINE, bytes(INLINE, LENGTH), in_memory).await?;
+    let mut writer = client.append(path("grown"), AppendOptions::default()).await?;
+    writer.write(bytes(INLINE, LENGTH)).await?;
+    writer.close().await?;
+
+    client.put(path("continued"), bytes(0, LENGTH), CreateOptions::default()).await?;
+    let mut writer = client.append(path("continued"), AppendOptions::default()).await?;
+    writer.write(bytes(LENGTH, 2 * LENGTH)).await?;
+    writer.sync().await?;
+    writer.close().await?;
+    lose_power(&mut cluster).await?;
+
+    let client = cluster.client().await?;
+    let durable =
+        [("mounted", 0, LENGTH), ("edited", 0, INLINE), ("grown", 0, INLINE), ("continued", LENGTH, 2 * LENGTH)];
+    let mut lost = Vec::new();
+    for (name, start, end) in durable {
+        let content = client.open(path(name)).await?.bytes_at(start, (end - start) as usize).await;
+        if !content.is_ok_and(|content| content == bytes(start, end)) {
+            lost.push(name);
+        }
+    }
+    ensure!(lost.is_empty(), "durable bytes are lost in {lost:?}");
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]

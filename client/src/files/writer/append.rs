@@ -4,6 +4,7 @@ use proto::v1;
 use proto::v1::op::Kind as Op;
 use proto::v1::reply::Result as Reply;
 use tokio::time::Instant;
+use transfer::DurabilityLevel;
 use types::Code;
 
 use super::file::{FileNaming, FileTask};
@@ -39,8 +40,13 @@ pub(super) async fn start(
     let is_encrypted = !attributes.encryption_key.is_empty();
     let attributes = wire::attributes(attributes)?;
     let file = FileOpenedForWrite { attributes: &attributes, session, durability: options.durability };
-    let task = FileTask::new(client.clone(), file.settings(client), FileNaming::Named, None, None, is_encrypted);
     let inline_length = Some(attributes.length.get()).filter(|length| *length <= MAX_INLINE).unwrap_or(0);
+    let mut settings = file.settings(client);
+    if inline_length > 0 {
+        // The first block repeats inline content, which is durable already.
+        settings.level = settings.level.max(DurabilityLevel::Close);
+    }
+    let task = FileTask::new(client.clone(), settings, FileNaming::Named, None, None, is_encrypted);
     let mut handle = run(client, if gateway.is_some() { task.relayed(inline_length) } else { task });
     // If this fails, the handle is dropped, and the task closes the file unchanged.
     let content = match (fetch_inline_content(client, &attributes).await, gateway) {
