@@ -279,6 +279,11 @@ impl Plan {
         self.programs.iter().map(Program::file_name).collect()
     }
 
+    /// Returns whether a program writes streams or whole files. The promises to all others hold at any default level.
+    pub(crate) fn uses_default_durability(&self) -> bool {
+        self.programs.iter().any(|program| program.workload.has_stream() || program.workload == Workload::Publish)
+    }
+
     pub(crate) fn follows(&self, procedure: Procedure) -> bool {
         self.faults.iter().any(|fault| fault.kind == FaultKind::Operator(procedure))
     }

@@ -8,7 +8,7 @@ use anyhow::{Result, bail};
 use client::{ByteSize, ClusterLevel};
 use datanode::{Datanode, DatanodeConfig, DatanodeSettings};
 use master_keys::EncryptionSettings;
-use namenode::{Namenode, NamenodeConfig, NamenodeSettings};
+use namenode::{DefaultDurability, Namenode, NamenodeConfig, NamenodeSettings};
 use prometheus_client::registry::Registry;
 use tls::NodeAddress;
 use tokio::sync::oneshot;
@@ -31,6 +31,9 @@ fn namenode_settings(world: &World) -> NamenodeSettings {
         settings.access.node_keys = Some(keys.collect());
         settings.files.block_size = ByteSize::kib(setup.block_kib);
         settings.files.inline_max = ByteSize::kib(setup.inline_kib);
+        if !world.plan.uses_default_durability() {
+            settings.files.durability = DefaultDurability::Memory;
+        }
         settings.sessions.session_timeout = setup.session_timeout();
         settings.sessions.lease_soft_limit = setup.session_timeout();
         settings.sessions.lease_hard_limit = 3 * setup.session_timeout();
