@@ -6,6 +6,10 @@
 
 ashlar=${ASHLAR:?the path of the ashlar binary}
 tools=$HOME/.cache/ashlar/tools
+# The tested releases of Hadoop, Hive and HBase call an API that Java 24 removed: docs/decisions/0149-versions.md
+for jdk in /usr/lib/jvm/java-17-openjdk-*; do
+    [ ! -x "$jdk/bin/java" ] || export JAVA_HOME=$jdk PATH=$jdk/bin:$PATH
+done
 dir=$(mktemp -d)
 started_pids=()
 end_all() {

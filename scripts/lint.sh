@@ -29,4 +29,4 @@ if [ ! -x "$tsc" ]; then
     echo "SKIPPED: checks of JavaScript: tsc is missing; run scripts/tools.sh lint" >&2
     exit 0
 fi
-"$tsc" --checkJs --noEmit --target es2022 --lib es2022,dom,dom.iterable "${javascript[@]}"
+"$tsc" --checkJs --noEmit --strict false --target es2022 --lib es2022,dom,dom.iterable "${javascript[@]}"

@@ -83,7 +83,7 @@ from_maven() {
         echo '</dependencies></project>'
     } >"$tools/$1/pom.xml"
     mvn --batch-mode --quiet --file "$tools/$1/pom.xml" -Dmaven.repo.local="$tools/maven" -DincludeScope=runtime \
-        -DoutputDirectory="$tools/$1/jars" org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies
+        -DoutputDirectory="$tools/$1/jars" org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies
 }
 
 # from_maven_archive DIRECTORY GROUP:ARTIFACT:VERSION: unpacks the tar archive of an artifact, without its top directory.
@@ -91,7 +91,7 @@ from_maven_archive() {
     rm -rf "${tools:?}/$1"
     mkdir -p "$tools/$1"
     (cd "$tools/$1" && mvn --batch-mode --quiet -Dmaven.repo.local="$tools/maven" -Dartifact="$2:tar.gz" -DoutputDirectory="$tools/$1" \
-        org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy && tar --extract --strip-components=1 --file ./*.tar.gz && rm ./*.tar.gz)
+        org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy && tar --extract --strip-components=1 --file ./*.tar.gz && rm ./*.tar.gz)
 }
 
 # optional COMMAND...: for programs whose tests report that they are skipped without them.
@@ -103,7 +103,7 @@ install_lint() {
     scripts/packages.sh python3-venv shellcheck
     install_node
     once from_pypi lint pytest==9.2.0 ruff==0.17.8 mypy==2.5.0
-    optional once from_npm typescript typescript@5.9.3
+    optional once from_npm typescript typescript@7.1.2
 }
 
 install_plot() { once from_pypi plot matplotlib==3.11.2; }
@@ -128,7 +128,7 @@ install_cluster() {
     scripts/packages.sh acl e2fsprogs fuse3 libnss-extrausers mount nftables openssl procps python3-venv rsync strace zstd
     # The quick start of the README uses this older version.
     optional scripts/packages.sh awscli
-    optional once from_pypi s3-clients pytest==9.2.0 boto3==1.44.5 awscli==1.46.3 trustme==1.2.1
+    optional once from_pypi s3-clients pytest==9.2.0 boto3==1.45.14 awscli==1.46.3 trustme==1.2.1
 }
 
 install_mount() {
@@ -142,9 +142,9 @@ install_mount() {
 
 install_s3() {
     install_node
-    optional once from_pypi s3-matrix pytest==9.2.0 boto3==1.44.5 minio==7.2.20 s3cmd==2.4.0 pyarrow==26.0.1 polars==2.1.0 obstore==0.12.1 \
-        deltalake==1.6.6 duckdb==1.5.5 duckdb-extension-httpfs==1.5.5 trustme==1.2.1
-    optional once from_npm s3-node @aws-sdk/client-s3@3.1169.0 @aws-sdk/lib-storage@3.1169.0
+    optional once from_pypi s3-matrix pytest==9.2.0 boto3==1.45.14 minio==7.2.20 s3cmd==2.4.0 pyarrow==27.0.0 polars==2.2.0 obstore==0.12.1 \
+        deltalake==1.8.0 duckdb==2.0.0 duckdb-extension-httpfs==2.0.0 trustme==1.2.1
+    optional once from_npm s3-node @aws-sdk/client-s3@3.1203.0 @aws-sdk/lib-storage@3.1203.0
     # s3fs is linked to the older libfuse.
     optional once from_debian s3-debian rclone restic s3fs libfuse2
 }
@@ -156,21 +156,21 @@ install_nbd() { optional scripts/packages.sh file libnbd-bin python3-libnbd pyth
 
 install_maturin() {
     scripts/packages.sh python3-venv
-    once from_pypi maturin maturin==1.17.1
+    once from_pypi maturin maturin==1.17.3
 }
 
 # The tools that use the Python package. The tests install its wheel into an environment of their own.
 install_python() {
     install_maturin
-    once from_pypi python pytest==9.2.0 fsspec==2026.9.0 pandas==3.1.2 pyarrow==26.0.1 polars==2.1.0 duckdb==1.5.5 \
-        'dask[dataframe]==2026.11.0' mypy==2.5.0 datasets==5.2.0 'pyiceberg[sql-sqlite]==0.12.0'
+    once from_pypi python pytest==9.2.0 fsspec==2026.9.0 pandas==3.1.2 pyarrow==27.0.0 polars==2.2.0 duckdb==2.0.0 \
+        'dask[dataframe]==2027.1.0' mypy==2.5.0 datasets==5.3.0 'pyiceberg[sql-sqlite]==0.12.0'
 }
 
 # The clients of the interface thrasher. Only Debian has the bindings of libnbd.
 install_thrasher() {
     install_maturin
     scripts/packages.sh acl curl python3-cryptography python3-grpcio python3-libnbd python3-protobuf
-    once from_pypi_with_debian thrasher pytest==9.2.0 fsspec==2026.9.0 boto3==1.44.5 hdfs-native==0.13.3
+    once from_pypi_with_debian thrasher pytest==9.2.0 fsspec==2026.9.0 boto3==1.45.14 hdfs-native==0.14.7
 }
 
 # The suites of single sign-on use the clients of the interface thrasher. The LDAP server is only unpacked, because its installation would
@@ -266,7 +266,7 @@ install_exports() {
     # These tests need root.
     [ "$(id -u)" -eq 0 ] || return 0
     scripts/packages.sh debootstrap libnfs13 python3-venv systemd-container
-    optional once from_pypi exports pytest==9.2.0 smbprotocol==1.17.0
+    optional once from_pypi exports pytest==9.2.0 smbprotocol==1.18.0
     optional once debian_root file-server systemd dbus nfs-ganesha nfs-ganesha-vfs samba samba-vfs-modules smbclient samba-testsuite
 }
 
@@ -278,7 +278,7 @@ install_bench() {
 
 install_interfaces() {
     scripts/packages.sh fio libnbd-bin python3-venv qemu-utils
-    once from_pypi interfaces fsspec==2026.9.0 s3fs==2026.9.0 pyarrow==26.0.1 numpy hdfs-native==0.13.3
+    once from_pypi interfaces fsspec==2026.9.0 s3fs==2026.9.0 pyarrow==27.0.0 numpy hdfs-native==0.14.7
 }
 
 install_java() { scripts/packages.sh openjdk-17-jre-headless maven; }
@@ -289,7 +289,7 @@ install_hdfs() {
     scripts/packages.sh openjdk-17-jdk-headless maven python3-venv curl
     once from_maven hadoop $hadoop-{common,hdfs,hdfs-client,distcp,mapreduce-client-jobclient}:3.4.2 $hadoop-common:3.4.2:tests \
         junit:junit:4.13.2 org.assertj:assertj-core:3.12.2
-    once from_pypi hdfs-python pytest==9.2.0 hdfs-native==0.13.3 hdfs==2.7.3 fsspec==2025.10.0
+    once from_pypi hdfs-python pytest==9.2.0 hdfs-native==0.14.7 hdfs==2.7.3 fsspec==2025.10.0
     once from_debian hdfs-debian hdfs-cli krb5-kdc krb5-admin-server krb5-user libkdb5-10 libkadm5srv-mit12 libkadm5clnt-mit12 libgssrpc4 \
         libverto1 libverto-libev1 libev4
 }
@@ -349,18 +349,18 @@ install_cookbook_kafka() {
 # The consumers of event notifications. Powertools has Amazon's own model of a record.
 install_notifications() {
     install_cookbook_kafka
-    once from_pypi notifications pytest==9.2.0 boto3==1.44.5 trustme==1.2.1 standardwebhooks==1.4.2 kafka-python==3.0.13 \
-        aws-lambda-powertools==3.42.2 pydantic==2.14.4
+    once from_pypi notifications pytest==9.2.0 boto3==1.45.14 trustme==1.2.1 standardwebhooks==1.4.2 kafka-python==3.0.13 \
+        aws-lambda-powertools==3.42.3 pydantic==2.14.4
 }
 
 install_cookbook_duckdb() {
     scripts/packages.sh python3-venv
-    once from_pypi cookbook-duckdb duckdb==1.5.5 duckdb-extension-httpfs==1.5.5
+    once from_pypi cookbook-duckdb duckdb==2.0.0 duckdb-extension-httpfs==2.0.0
 }
 
 install_cookbook_pyarrow() {
     scripts/packages.sh python3-venv
-    once from_pypi cookbook-pyarrow pyarrow==26.0.1
+    once from_pypi cookbook-pyarrow pyarrow==27.0.0
 }
 
 # Debian's revision is left open: the archive keeps only the latest one.
