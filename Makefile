@@ -4,8 +4,7 @@ SHELL := bash
 export CARGO_TARGET_DIR ?= $(HOME)/.cache/ashlar/target
 
 cargo := . scripts/env.sh && cargo
-# One dependency, s3s, declares a newer Rust than ours and compiles with it.
-flags := --locked --ignore-rust-version
+flags := --locked
 # Targets that need the fastest program set this to nothing.
 quick_profile := --config .cargo/quick-release.toml
 debug_binary := $(CARGO_TARGET_DIR)/debug/ashlar

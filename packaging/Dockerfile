@@ -2,11 +2,11 @@
 #   docker build -f packaging/Dockerfile -t ashlar .
 ARG BASE=docker.io/library/debian:bookworm-slim
 
-FROM docker.io/library/rust:1.95-bookworm AS build
+FROM docker.io/library/rust:1.100-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends libclang-dev protobuf-compiler && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked --ignore-rust-version -p cli && install -D --strip target/release/ashlar /out/bin/ashlar
+RUN cargo build --release --locked -p cli && install -D --strip target/release/ashlar /out/bin/ashlar
 
 # To use a program that is already built, unpack its archive and add: --build-context program=DIRECTORY
 FROM scratch AS program

@@ -5,7 +5,7 @@ cd "$(dirname "$0")/.."
 . scripts/env.sh
 
 # `--workspace --examples` selects the features of the tests, whose dependencies are compiled already.
-cargo build --quiet --locked --ignore-rust-version --workspace --bin ashlar --bin cluster-sim --examples --config .cargo/tested.toml >&2
+cargo build --quiet --locked --workspace --bin ashlar --bin cluster-sim --examples --config .cargo/tested.toml >&2
 # Any other build replaces the file in debug/.
 mkdir -p "$CARGO_TARGET_DIR/tested"
 ln --force "$CARGO_TARGET_DIR"/debug/{ashlar,cluster-sim} "$CARGO_TARGET_DIR/tested/"

@@ -38,7 +38,7 @@ check_cluster_simulation() {
 check_api() { scripts/library-api.sh; }
 
 # Tests enable features of dependencies that a release lacks.
-check_release_features() { cargo check -p cli --locked --ignore-rust-version --quiet; }
+check_release_features() { cargo check -p cli --locked --quiet; }
 
 # `--examples` selects the features of the tests, here and below. There are no examples.
 check_client_only() { cargo clippy "${workspace[@]}" --no-default-features --bins --examples --quiet -- -D warnings; }

@@ -22,7 +22,7 @@ chmod +x "$work/rustdoc"
 # Writes the API of each crate to $work/CRATE.json, with the features that a user of the library gets.
 describe() {
     RUSTDOC=$work/rustdoc RUSTDOCFLAGS="-Z unstable-options --output-format json --cap-lints allow" \
-        cargo doc --quiet --locked --ignore-rust-version --no-deps --lib "${crates[@]/#/--package=}"
+        cargo doc --quiet --locked --no-deps --lib "${crates[@]/#/--package=}"
     for crate in "${crates[@]}"; do mv "$CARGO_TARGET_DIR/doc/${crate//-/_}.json" "$work/$crate.json"; done
 }
 

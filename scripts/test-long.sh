@@ -6,8 +6,8 @@ cd "$(dirname "$0")/.."
 . scripts/steps.sh
 
 seconds=${LONG_SECONDS:-3600}
-workspace=(--workspace --locked --ignore-rust-version --quiet)
-sim=(--locked --ignore-rust-version --quiet -p sim --config .cargo/tested.toml)
+workspace=(--workspace --locked --quiet)
+sim=(--locked --quiet -p sim --config .cargo/tested.toml)
 export ASHLAR=$CARGO_TARGET_DIR/tested/ashlar
 
 # search VARIABLE=VALUE BINARY FILTER: runs the tests of an integration test binary with a setting that extends them.
@@ -30,7 +30,7 @@ simulate_clusters() {
 # CI runs only the program of the newest release beside this version.
 test_release() {
     scripts/released.sh "$1" &&
-        ASHLAR_TEST_RELEASE=$1 cargo nextest run --workspace --locked --ignore-rust-version --tests -E 'test(/_beside_release$/)'
+        ASHLAR_TEST_RELEASE=$1 cargo nextest run --workspace --locked --tests -E 'test(/_beside_release$/)'
 }
 
 step "tools" scripts/tools.sh nextest cluster mount exports hdfs_programs hdfs_warehouse packaging thrasher keycloak

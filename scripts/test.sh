@@ -11,9 +11,8 @@ cd "$(dirname "$0")/.."
 . scripts/nextest.sh
 . scripts/suites/run.sh
 
-# Cargo unifies features over the selected packages, so another selection would compile many dependencies again. One dependency,
-# s3s, declares a newer Rust than ours and compiles with it.
-workspace=(--workspace --locked --ignore-rust-version)
+# Cargo unifies features over the selected packages, so another selection would compile many dependencies again.
+workspace=(--workspace --locked)
 # Many tests wait half of the time.
 test_threads=${NEXTEST_TEST_THREADS:-$((2 * $(nproc)))}
 

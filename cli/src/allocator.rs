@@ -1,6 +1,6 @@
 //! The memory allocator of the program.
 
-use libmimalloc_sys::{mi_option_set, mi_option_t};
+use libmimalloc_sys::{mi_option_purge_delay, mi_option_set};
 
 /// The global allocator. Requests, replies and packets are often allocated on one thread and freed on another. With the
 /// C library's allocator, a cluster on two cores creates and removes a fifth fewer files per second.
@@ -10,8 +10,8 @@ use libmimalloc_sys::{mi_option_set, mi_option_t};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// `mi_option_purge_delay`, in milliseconds. The bindings have no name for it.
-const PURGE_DELAY: mi_option_t = 15;
+/// How long freed memory stays resident. The default is a second.
+const PURGE_DELAY_MS: std::ffi::c_long = 20;
 
 /// Keeps resident memory close to actual use, for a process that allocates and frees hundreds of buffers. Must be
 /// called before any thread is started.
@@ -19,14 +19,5 @@ pub(crate) fn release_memory_early() {
     // A kernel that refuses this has no huge pages to disable.
     rustix::thread::disable_transparent_huge_pages(true).ok();
     // SAFETY: the call stores an integer, and no other thread exists yet to read it.
-    unsafe { mi_option_set(PURGE_DELAY, 20) };
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn purge_delay_option_has_its_documented_default() {
-        // SAFETY: no test sets options.
-        assert_eq!(unsafe { libmimalloc_sys::mi_option_get(super::PURGE_DELAY) }, 1000);
-    }
+    unsafe { mi_option_set(mi_option_purge_delay, PURGE_DELAY_MS) };
 }

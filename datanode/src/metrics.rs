@@ -29,7 +29,7 @@ struct TaskLabels {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct VolumeLabels {
     /// The path of the volume.
-    volume: telemetry::LabelText,
+    volume: String,
     storage: String,
 }
 
@@ -135,7 +135,7 @@ impl DatanodeMetrics {
     pub(crate) fn set_volume(&self, volume: String, report: &VolumeReport) {
         let gauge = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
         let &VolumeReport { storage, capacity, used, free, replicas, failed, ref scrub, .. } = report;
-        let labels = VolumeLabels { volume: telemetry::LabelText(volume), storage: storage.to_string() };
+        let labels = VolumeLabels { volume, storage: storage.to_string() };
         self.capacity.get_or_create(&labels).set(gauge(capacity));
         self.used.get_or_create(&labels).set(gauge(used));
         self.free.get_or_create(&labels).set(gauge(free));

@@ -19,7 +19,7 @@ export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$HOME/.cache/ashlar/target}/fuzz
 RUSTFLAGS="-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 -Cllvm-args=-sanitizer-coverage-inline-8bit-counters \
 -Cllvm-args=-sanitizer-coverage-pc-table -Cllvm-args=-sanitizer-coverage-trace-compares -Ccodegen-units=1" \
     CARGO_PROFILE_DEV_OPT_LEVEL=1 \
-    cargo build --locked --ignore-rust-version -p fuzz --features libfuzzer --target "$host"
+    cargo build --locked -p fuzz --features libfuzzer --target "$host"
 export PROGRAM=$CARGO_TARGET_DIR/$host/debug/fuzz
 
 search() {

@@ -120,7 +120,7 @@ cargo_() {
     [ -e "$point/ashlar" ] || git clone -q --no-local . "$point/ashlar"
     for _ in 1 2; do
         touch "$point/ashlar/libs/types/src/lib.rs"
-        (cd "$point/ashlar" && CARGO_TARGET_DIR=$point/target CARGO_INCREMENTAL=1 cargo test --quiet --locked --ignore-rust-version -p types) >"$dir/cargo.out" 2>&1 ||
+        (cd "$point/ashlar" && CARGO_TARGET_DIR=$point/target CARGO_INCREMENTAL=1 cargo test --quiet --locked -p types) >"$dir/cargo.out" 2>&1 ||
             { cat "$dir/cargo.out"; return 1; }
     done
 }

@@ -81,12 +81,14 @@ fn parse_lifetime(text: &str) -> Result<Duration, String> {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct ActsFor(Vec<RangeInclusive<u32>>);
 
+const ALL_UIDS: RangeInclusive<u32> = 0..=u32::MAX;
+
 impl FromStr for ActsFor {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
         if text == "all" {
-            return Ok(Self(vec![0..=u32::MAX]));
+            return Ok(Self(vec![ALL_UIDS]));
         }
         let parse_range = |part: &str| {
             let (first, last) = part.split_once('-').unwrap_or((part, part));
@@ -279,7 +281,7 @@ mod tests {
     fn acts_for_accepts_uids_ranges_and_all() {
         let parse = |text: &str| text.parse().map(|ActsFor(ranges)| ranges);
         assert_eq!(parse("1000-59999, 7"), Ok(vec![1000..=59999, 7..=7]));
-        assert_eq!(parse("all"), Ok(vec![0..=u32::MAX]));
+        assert_eq!(parse("all"), Ok(vec![ALL_UIDS]));
         for input in ["", "ann", "5-4", "1-2-3", "-1", "1,", "4294967296"] {
             assert!(parse(input).is_err(), "{input}");
         }

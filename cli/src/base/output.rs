@@ -196,12 +196,12 @@ fn to_jiff(time: Timestamp) -> jiff::Timestamp {
 
 /// Formats a time as `2026-05-14 09:30` in the local time zone.
 pub(crate) fn local_minutes(time: Timestamp) -> String {
-    to_jiff(time).to_zoned(TimeZone::system()).strftime("%Y-%m-%d %H:%M").to_string()
+    to_jiff(time).to_zoned_datetime(TimeZone::system()).strftime("%Y-%m-%d %H:%M").to_string()
 }
 
 /// Formats a time as `2026-05-14 09:30:21.123456789 +0200` in the local time zone.
 pub(crate) fn local_exact(time: Timestamp) -> String {
-    to_jiff(time).to_zoned(TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S.%9f %z").to_string()
+    to_jiff(time).to_zoned_datetime(TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S.%9f %z").to_string()
 }
 
 /// Formats a time as RFC 3339 in UTC.

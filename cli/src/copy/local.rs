@@ -14,6 +14,8 @@ use crate::base::exit::{CliError, reason};
 
 /// The number of entries by which the walk may run ahead of the copy.
 const QUEUE_CAPACITY: usize = 256;
+/// Without a limit, a deep tree would use up the descriptors of the process.
+const MAX_OPEN_DIRECTORIES: usize = 16;
 
 /// The number of files and bytes in a tree, counted before the copy starts.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -42,7 +44,7 @@ impl SourceTotals {
 }
 
 fn walk(root: &LocalPath) -> WalkDir {
-    WalkDir::new(root).sort_by_file_name()
+    WalkDir::new(root).max_open(MAX_OPEN_DIRECTORIES).sort_by_file_name()
 }
 
 /// Returns the display name of a file type other than a regular file or a directory.
@@ -79,15 +81,16 @@ pub(crate) fn entries(root: PathBuf) -> mpsc::Receiver<Result<LocalTreeEntry, Cl
     receiver
 }
 
-fn to_tree_entry(root: &LocalPath, entry: walkdir::Result<walkdir::DirEntry>) -> Result<LocalTreeEntry, CliError> {
-    let result = entry.and_then(|entry| {
-        let metadata = entry.metadata()?;
-        Ok(LocalTreeEntry { depth: entry.depth(), metadata, path: entry.into_path() })
-    });
-    result.map_err(|error| {
-        let reason = error.io_error().map_or_else(|| error.to_string(), reason);
-        CliError::Failed(format!("{}: {reason}", error.path().unwrap_or(root).display()))
-    })
+fn to_tree_entry(
+    root: &LocalPath,
+    entry: Result<walkdir::DirEntry, walkdir::Error>,
+) -> Result<LocalTreeEntry, CliError> {
+    let failure = |path: &LocalPath, reason| CliError::Failed(format!("{}: {reason}", path.display()));
+    let entry = entry.map_err(|error| {
+        failure(error.path().unwrap_or(root), error.io_error().map_or_else(|| error.to_string(), reason))
+    })?;
+    let metadata = std::fs::symlink_metadata(entry.path()).map_err(|error| failure(entry.path(), reason(&error)))?;
+    Ok(LocalTreeEntry { depth: entry.depth(), metadata, path: entry.into_path() })
 }
 
 /// Returns the name of a local source in the cluster, or `None` for `.`, `..` and `/`, which stand for their contents.

@@ -207,7 +207,7 @@ impl MultiHostPlan {
             }
             let preamble = self.layout.preamble(&file_heading("datanode", name), NODE_KEY);
             // Clients cannot use a datanode's key, so a cluster with keys gets no `client.toml` here.
-            write_node(&dir.join(name), name, &(preamble + &section), Some(&client).filter(|_| keys.is_none()))?;
+            write_node(&dir.join(name), name, &(preamble + &section), keys.is_none().then_some(&client))?;
         }
         if let Some(keys) = keys {
             keys::write(&dir.join(CLUSTER_KEY), &keys.cluster)?;

@@ -53,7 +53,7 @@ pub(crate) fn check_slices(
 }
 
 fn check_decoded(layout: &StripeLayout, offset: u64, slice: &ColumnSlice) -> Result<(), ParityMismatch> {
-    let chunks = slice.data.chunks_exact(CHUNK).zip(slice.checksums.chunks_exact(4));
+    let chunks = slice.data.as_chunks::<CHUNK>().0.iter().zip(slice.checksums.as_chunks::<4>().0);
     let mut blocks = layout.blocks_in(slice.column, &(offset..offset + slice.data.len() as u64)).peekable();
     for (offset, (chunk, expected)) in (offset..).step_by(CHUNK).zip(chunks) {
         blocks.next_if(|(block, _)| block.extent().end <= offset);
@@ -63,7 +63,7 @@ fn check_decoded(layout: &StripeLayout, offset: u64, slice: &ColumnSlice) -> Res
                 checksum::verify(block.id, (offset - block.start) / CHUNK as u64, bytes, expected)?;
                 ZEROS.starts_with(padding)
             }
-            None => chunk == ZEROS && expected == [0; 4],
+            None => *chunk == ZEROS && *expected == [0; 4],
         };
         if !is_padded {
             return Err(ParityMismatch::Padding { column: slice.column, offset });

@@ -4,7 +4,7 @@ use std::hash::{BuildHasher as _, RandomState};
 
 use bytes::Bytes;
 use client::{Attributes, Client, ContentOptions, FileReader, HandleOptions, NewHandleFile, User};
-use fuser::{Errno, FileHandle, LockOwner};
+use fuser::{Errno, FileHandle, LockOwner, LockType, Whence};
 use futures::future::join;
 use types::{Code, InodeId, MAX_FILE, Name};
 use write_back::{Actor, AttributeCache as _, BufferedFile, WriteOrigin};
@@ -21,10 +21,6 @@ use crate::model::flags::HandleFlags;
 const MAX_COPY: u64 = 1 << 30;
 /// The extents in the first page of a seek, which usually has the result, and the factor by which later pages grow.
 const SEEK_EXTENTS: u32 = 8;
-
-fn to_signed(offset: u64) -> i64 {
-    i64::try_from(offset).expect("files are shorter than 2^63")
-}
 
 /// The parameters of a write, besides its offset and data.
 #[derive(Debug, Clone, Copy)]
@@ -383,12 +379,12 @@ impl FileTable {
         request: LockCall,
         is_blocking: bool,
     ) -> Result<(), FuseError> {
-        if request.kind == libc::F_UNLCK && self.locks.has_locks(inode, request.owner) {
+        if request.kind == LockType::Unlock && self.locks.has_locks(inode, request.owner) {
             // A failure is reported by write, fsync and close.
             self.handle(handle)?.file.wait_until_durable().await;
         }
         let actor = self.actor_of(handle);
-        let is_unlock = request.kind == libc::F_UNLCK;
+        let is_unlock = request.kind == LockType::Unlock;
         if !is_unlock {
             self.handle(handle)?;
         }
@@ -477,9 +473,9 @@ impl FileTable {
     }
 
     /// Implements `SEEK_DATA` and `SEEK_HOLE` of lseek(2).
-    pub(crate) async fn seek(&self, handle: FileHandle, offset: i64, whence: i32) -> Result<i64, FuseError> {
+    pub(crate) async fn seek(&self, handle: FileHandle, offset: u64, whence: Whence) -> Result<u64, FuseError> {
         let file = &self.handle(handle)?.file;
-        let mut position = u64::try_from(offset).map_err(|_| Errno::ENXIO)?;
+        let mut position = offset;
         let mut limit = SEEK_EXTENTS;
         loop {
             let map = file.extents(position, limit).await?;
@@ -491,16 +487,15 @@ impl FileTable {
             for (start, size) in &map.data {
                 let (start, end) = (*start, start + size);
                 match whence {
-                    libc::SEEK_DATA if end > position => return Ok(to_signed(start.max(position))),
-                    libc::SEEK_HOLE if start > position => return Ok(to_signed(position)),
-                    libc::SEEK_HOLE => position = position.max(end),
-                    libc::SEEK_DATA => {}
-                    _ => return Err(Errno::EINVAL.into()),
+                    Whence::Data if end > position => return Ok(start.max(position)),
+                    Whence::Hole if start > position => return Ok(position),
+                    Whence::Hole => position = position.max(end),
+                    Whence::Data => {}
                 }
             }
             match (whence, map.more) {
                 (_, true) => position = position.max(map.data.last().map_or(position, |(start, size)| start + size)),
-                (libc::SEEK_HOLE, false) => return Ok(to_signed(position.min(length))),
+                (Whence::Hole, false) => return Ok(position.min(length)),
                 (_, false) => return Err(Errno::ENXIO.into()),
             }
         }

@@ -11,8 +11,7 @@ use std::time::Duration;
 
 use boot_clock::time_since_boot;
 use client::{Client, LockFamily, LockGrant, LockKind, LockRequest};
-use fuser::Errno;
-use futures::FutureExt as _;
+use fuser::{Errno, LockType};
 use nonpoison::{Mutex, MutexGuard};
 use tracing::{debug, warn};
 use types::{Code, InodeId, SessionId};
@@ -28,9 +27,10 @@ use crate::model::signals;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LockCall {
     pub(crate) owner: u64,
+    pub(crate) family: LockFamily,
     pub(crate) first: u64,
     pub(crate) last: u64,
-    pub(crate) kind: i32,
+    pub(crate) kind: LockType,
     pub(crate) pid: u32,
     /// The thread that sent the request.
     pub(crate) thread: u32,
@@ -41,7 +41,7 @@ pub(crate) struct LockCall {
 pub(crate) struct ConflictingLock {
     pub(crate) first: u64,
     pub(crate) last: u64,
-    pub(crate) kind: i32,
+    pub(crate) kind: LockType,
     pub(crate) pid: u32,
 }
 
@@ -75,8 +75,6 @@ struct OwnerLocks {
     handles: HashSet<u64>,
     ranges: Ranges,
     session: Option<SessionId>,
-    /// Whether the owner may hold locks of both families; see [`lock_families`].
-    has_both_families: bool,
     is_lost: bool,
 }
 
@@ -223,7 +221,7 @@ impl LockManager {
     /// Returns whether a request for a lock may let other owners in, because it replaces a lock that its owner holds.
     pub(crate) fn may_weaken(&self, inode: InodeId, call: &LockCall) -> bool {
         // A write lock of fcntl(2) only adds rights, but flock(2) releases a shared lock before it waits for an exclusive one.
-        let may_replace = call.kind == libc::F_RDLCK || call.is_for_whole_file();
+        let may_replace = call.kind == LockType::Read || call.family == LockFamily::Whole;
         may_replace
             && self
                 .lock()
@@ -243,11 +241,10 @@ impl LockManager {
     ) -> Result<(), FuseError> {
         // No exclusive lock can exist in a snapshot, so shared locks need no record.
         if client::is_in_snapshot(inode) {
-            return if call.kind == libc::F_WRLCK { Err(Errno::EROFS.into()) } else { Ok(()) };
+            return if call.kind == LockType::Write { Err(Errno::EROFS.into()) } else { Ok(()) };
         }
-        let families = lock_families(&call).await;
-        if call.kind == libc::F_UNLCK {
-            return self.unlock(inode, &call, families).await;
+        if call.kind == LockType::Unlock {
+            return self.unlock(inode, &call).await;
         }
         let had_locks = {
             // Record the owner before sending the request: a granted lock must be released even if the reply is lost.
@@ -257,7 +254,6 @@ impl LockManager {
                 return Err(Errno::EIO.into());
             }
             owner.handles.insert(handle);
-            owner.has_both_families |= families == BOTH_FAMILIES;
             !owner.ranges.0.is_empty()
         };
         let interruption = async {
@@ -266,25 +262,8 @@ impl LockManager {
                 () = cancelled => {}
             }
         };
-        let interruption = interruption.shared();
-        let mut last_grant = None;
-        for (index, family) in families.iter().enumerate() {
-            let request = call.request(*family)?;
-            match self.acquire(inode, (handle, actor), request, is_blocking, interruption.clone()).await {
-                Ok(grant) => last_grant = Some(grant),
-                // The call must be flock(2): for fcntl(2), the kernel would have required a file that is open for
-                // writing.
-                Err(error) if index == 0 && families == BOTH_FAMILIES && error.is_denied() => {}
-                Err(error) => {
-                    // If the owner already had a lock, the lock that was just granted can stay: it is at least as strong.
-                    if index > 0 && !had_locks {
-                        self.unlock(inode, &LockCall { kind: libc::F_UNLCK, ..call }, families).await?;
-                    }
-                    return Err(error);
-                }
-            }
-        }
-        let Some((grant, file)) = last_grant.zip(file) else { return Ok(()) };
+        let grant = self.acquire(inode, (handle, actor), call.request(), is_blocking, interruption).await?;
+        let Some(file) = file else { return Ok(()) };
         grant
             .refresh_caches(self.refresh(&file, actor))
             .await
@@ -404,27 +383,17 @@ impl LockManager {
         }
     }
 
-    async fn unlock(
-        self: &Arc<Self>,
-        inode: InodeId,
-        call: &LockCall,
-        mut families: &'static [LockFamily],
-    ) -> Result<(), FuseError> {
+    async fn unlock(self: &Arc<Self>, inode: InodeId, call: &LockCall) -> Result<(), FuseError> {
         {
             let mut state = self.lock();
             // Nothing was locked.
             let Some(owner) = state.owner(inode, call.owner) else { return Ok(()) };
-            if owner.has_both_families {
-                families = BOTH_FAMILIES;
-            }
             owner.ranges.remove(call.first, call.last_byte());
             if owner.ranges.0.is_empty() {
                 state.forget(inode, call.owner);
             }
         }
-        for family in families {
-            self.release_client.locker(inode).lock(call.request(*family)?).await?;
-        }
+        self.release_client.locker(inode).lock(call.request()).await?;
         Ok(())
     }
 
@@ -434,7 +403,7 @@ impl LockManager {
         call: LockCall,
         actor: &Actor,
     ) -> Result<Option<ConflictingLock>, FuseError> {
-        let request = call.request(LockFamily::Ranges)?;
+        let request = call.request();
         if client::is_in_snapshot(inode) {
             return Ok(None);
         }
@@ -451,8 +420,8 @@ impl LockManager {
             first: conflict.first,
             last: conflict.last.min(i64::MAX as u64),
             kind: match conflict.kind {
-                LockKind::Read => libc::F_RDLCK,
-                LockKind::Write => libc::F_WRLCK,
+                LockKind::Read => LockType::Read,
+                LockKind::Write => LockType::Write,
             },
             pid: conflict.pid,
         }))
@@ -522,60 +491,26 @@ impl LocalLocks {
 }
 
 impl LockCall {
-    fn request(&self, family: LockFamily) -> Result<LockRequest, FuseError> {
+    fn request(&self) -> LockRequest {
         let kind = match self.kind {
-            libc::F_RDLCK => Some(LockKind::Read),
-            libc::F_WRLCK => Some(LockKind::Write),
-            libc::F_UNLCK => None,
-            _ => return Err(Errno::EINVAL.into()),
+            LockType::Read => Some(LockKind::Read),
+            LockType::Write => Some(LockKind::Write),
+            LockType::Unlock => None,
         };
-        let (first, last) = match family {
-            LockFamily::Whole => (0, u64::MAX),
-            LockFamily::Ranges => (self.first, self.last_byte()),
-        };
-        Ok(LockRequest { owner: self.owner, family, first, last, kind, pid: self.pid })
-    }
-
-    fn is_for_whole_file(&self) -> bool {
-        (self.first, self.last_byte()) == (0, u64::MAX)
+        LockRequest {
+            owner: self.owner,
+            family: self.family,
+            first: self.first,
+            last: self.last_byte(),
+            kind,
+            pid: self.pid,
+        }
     }
 
     /// Returns the last byte of the range, mapping the kernel's end-of-file value to `u64::MAX`.
     const fn last_byte(&self) -> u64 {
         if self.last >= i64::MAX as u64 { u64::MAX } else { self.last }
     }
-}
-
-/// The number of times that a thread is polled, a millisecond apart, until it blocks in its system call.
-const MAX_POLLS: usize = 1000;
-/// Both lock families. Ranges come first, because the namenode detects deadlocks among their waiters.
-const BOTH_FAMILIES: &[LockFamily] = &[LockFamily::Ranges, LockFamily::Whole];
-
-/// Returns the families in which to lock. `fuser` does not distinguish flock(2) from fcntl(2), but `/proc` shows the
-/// system call if the daemon may trace the thread. Otherwise a whole-file lock is taken in both families, as on NFS, to
-/// exclude users of either call.
-async fn lock_families(call: &LockCall) -> &'static [LockFamily] {
-    if !call.is_for_whole_file() {
-        return &[LockFamily::Ranges];
-    }
-    match is_flock(call.thread).await {
-        Some(true) => &[LockFamily::Whole],
-        Some(false) => &[LockFamily::Ranges],
-        None => BOTH_FAMILIES,
-    }
-}
-
-/// Returns whether a thread is in flock(2), or `None` if that cannot be determined.
-async fn is_flock(thread: u32) -> Option<bool> {
-    for _ in 0..MAX_POLLS {
-        let call = std::fs::read_to_string(format!("/proc/{thread}/syscall")).ok()?;
-        match call.split_whitespace().next()? {
-            // The thread has sent the request, but has not blocked yet.
-            "running" => tokio::time::sleep(Duration::from_millis(1)).await,
-            syscall => return Some(syscall.parse::<i64>().ok()? == libc::SYS_flock),
-        }
-    }
-    None
 }
 
 #[cfg(test)]

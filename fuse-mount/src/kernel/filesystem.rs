@@ -8,13 +8,13 @@ use std::ffi::OsStr;
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
-use std::time::SystemTime;
 
+use client::LockFamily;
 use fuser::{
-    AccessFlags, BsdFileFlags, CopyFileRangeFlags, Errno, FileHandle, INodeNo, InitFlags, IoctlFlags, KernelConfig,
-    LockOwner, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus,
-    ReplyEmpty, ReplyEntry, ReplyIoctl, ReplyLock, ReplyLseek, ReplyOpen, ReplyStatfs, ReplyWrite, ReplyXattr, Request,
-    TimeOrNow, WriteFlags,
+    AccessFlags, CopyFileRangeFlags, Errno, FallocateFlags, FileHandle, FileType, INodeNo, InitFlags, IoctlFlags,
+    KernelConfig, LockOwner, LockType, Mode, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCopyFileRange, ReplyCreate,
+    ReplyData, ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyIoctl, ReplyLock, ReplyLseek,
+    ReplyOpen, ReplyStatfs, ReplyWrite, ReplyXattr, Request, SecurityContext, SetAttr, Whence, WriteFlags, XattrFlags,
 };
 use tracing::debug;
 
@@ -67,6 +67,8 @@ impl fuser::Filesystem for MountedFilesystem {
     fn init(&mut self, _: &Request, config: &mut KernelConfig) -> io::Result<()> {
         let capabilities = config.capabilities().bits();
         self.offer.get_or_init(|| KernelOffer { minor_version: config.kernel_abi().1, capabilities });
+        // It changes the layout of a request, and a connection may come from a mount of 0.4.0 or pass to one.
+        config.remove_capabilities(InitFlags::FUSE_SETXATTR_EXT);
         let mut wanted = CAPABILITIES;
         // With this capability, the kernel would check permissions regardless of the mount's options.
         wanted.set(InitFlags::FUSE_POSIX_ACL, !self.tree.users.has_cluster_groups());
@@ -113,21 +115,13 @@ impl fuser::Filesystem for MountedFilesystem {
         &self,
         request: &Request,
         inode: INodeNo,
-        mode: Option<u32>,
-        uid: Option<u32>,
-        gid: Option<u32>,
-        size: Option<u64>,
-        atime: Option<TimeOrNow>,
-        mtime: Option<TimeOrNow>,
-        _: Option<SystemTime>,
+        changes: SetAttr,
         handle: Option<FileHandle>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<BsdFileFlags>,
         clear_suid: bool,
         reply: ReplyAttr,
     ) {
+        let SetAttr { mode, uid, gid, size, atime, mtime, .. } = changes;
+        let mode = mode.map(|mode| mode.bits().into());
         let user = match (uid, gid, size) {
             (None, None, None) => self.user_for_mode(request, mode.unwrap_or(0)),
             // The groups decide whether these changes clear setgid.
@@ -146,16 +140,17 @@ impl fuser::Filesystem for MountedFilesystem {
         request: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        umask: u32,
+        mode: Mode,
+        umask: Mode,
         _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
-        let user = self.user_for_mode(request, mode);
+        let user = self.user_for_mode(request, mode.bits().into());
         let name = name.as_bytes().to_vec();
         let key = self.dentry_key(parent, &name);
         let operation = user.run(move |tree, user| async move {
-            tree.make_directory(&user, parent, &name, CreationMode { mode, umask }).await
+            tree.make_directory(&user, parent, &name, CreationMode::new(mode, umask)).await
         });
         self.respond_entry(("mkdir", request), reply, key, operation);
     }
@@ -257,7 +252,16 @@ impl fuser::Filesystem for MountedFilesystem {
         self.respond_empty(("fsyncdir", request), reply, async move { files.barrier(inode).await });
     }
 
-    fn symlink(&self, request: &Request, parent: INodeNo, name: &OsStr, target: &Path, _: Owner, reply: ReplyEntry) {
+    fn symlink(
+        &self,
+        request: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        target: &Path,
+        _: Owner,
+        _: &[SecurityContext<'_>],
+        reply: ReplyEntry,
+    ) {
         let user = self.user(request);
         let name = name.as_bytes().to_vec();
         let target = target.as_os_str().as_bytes().to_vec();
@@ -279,18 +283,22 @@ impl fuser::Filesystem for MountedFilesystem {
         request: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        umask: u32,
+        kind: FileType,
+        mode: Mode,
+        umask: Mode,
         rdev: u32,
         _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
         let user = self.current_user(request);
         let name = name.as_bytes().to_vec();
-        let creation_mode = CreationMode { mode, umask };
+        let creation_mode = CreationMode::new(mode, umask);
         let key = self.dentry_key(parent, &name);
         let operation =
-            user.run(move |tree, user| async move { tree.make_node(&user, parent, &name, creation_mode, rdev).await });
+            user.run(
+                move |tree, user| async move { tree.make_node(&user, parent, &name, kind, creation_mode, rdev).await },
+            );
         self.respond_entry(("mknod", request), reply, key, operation);
     }
 
@@ -311,14 +319,22 @@ impl fuser::Filesystem for MountedFilesystem {
         request: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        umask: u32,
-        flags: i32,
+        mode: Mode,
+        umask: Mode,
+        flags: OpenFlags,
         clear_suid: bool,
         _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
-        self.create_file(request, (parent, name), CreationMode { mode, umask }, HandleFlags(flags), clear_suid, reply);
+        self.create_file(
+            request,
+            (parent, name),
+            CreationMode::new(mode, umask),
+            HandleFlags(flags.0),
+            clear_suid,
+            reply,
+        );
     }
 
     fn read(
@@ -334,7 +350,8 @@ impl fuser::Filesystem for MountedFilesystem {
     ) {
         let files = self.files.clone();
         let check = self.enabled_check(request);
-        let (order, read) = (self.write_order.clone(), Transfer::new(request.unique().0, inode, offset, size.into()));
+        let (order, read) =
+            (self.write_order.clone(), Transfer::new(request.request_id().0, inode, offset, size.into()));
         let operation = async move {
             check.await?;
             order.begin_read(read).await;
@@ -368,7 +385,7 @@ impl fuser::Filesystem for MountedFilesystem {
         let check = (!context.from_pages).then(|| self.enabled_check(request));
         // Invalidations wait for the write-back of mapped pages, and the pages of the other two are dropped afterwards.
         let has_unlocked_pages = !(context.from_pages || context.flags.append() || context.flags.direct());
-        let write = Transfer::new(request.unique().0, inode, offset, data.len() as u64);
+        let write = Transfer::new(request.request_id().0, inode, offset, data.len() as u64);
         let write = has_unlocked_pages.then(|| self.write_order.begin_write(write));
         let inode = self.tree.ids.to_inode(inode);
         let operation = async move {
@@ -424,9 +441,10 @@ impl fuser::Filesystem for MountedFilesystem {
         handle: FileHandle,
         offset: u64,
         length: u64,
-        mode: i32,
+        flags: FallocateFlags,
         reply: ReplyEmpty,
     ) {
+        let mode = flags.bits();
         let files = self.files.clone();
         let clear_suid = self.tree.clears_privileges(request);
         let operation = self.current_user(request).run(move |tree, user| async move {
@@ -442,14 +460,15 @@ impl fuser::Filesystem for MountedFilesystem {
         &self,
         request: &Request,
         parent: INodeNo,
-        mode: u32,
-        umask: u32,
-        flags: i32,
+        mode: Mode,
+        umask: Mode,
+        flags: OpenFlags,
         _: bool,
         _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
-        self.create_unnamed(request, parent, CreationMode { mode, umask }, HandleFlags(flags), reply);
+        self.create_unnamed(request, parent, CreationMode::new(mode, umask), HandleFlags(flags.0), reply);
     }
 
     /// Reports that no flag of chattr(1) is set, and refuses to set any.
@@ -472,7 +491,7 @@ impl fuser::Filesystem for MountedFilesystem {
         }
     }
 
-    fn lseek(&self, request: &Request, _: INodeNo, handle: FileHandle, offset: i64, whence: i32, reply: ReplyLseek) {
+    fn lseek(&self, request: &Request, _: INodeNo, handle: FileHandle, offset: u64, whence: Whence, reply: ReplyLseek) {
         let files = self.files.clone();
         let operation = async move { files.seek(handle, offset, whence).await };
         self.respond(("lseek", request), reply, operation, |reply, offset| reply.offset(offset));
@@ -489,7 +508,7 @@ impl fuser::Filesystem for MountedFilesystem {
         to_offset: u64,
         length: u64,
         _: CopyFileRangeFlags,
-        reply: ReplyWrite,
+        reply: ReplyCopyFileRange,
     ) {
         let files = self.files.clone();
         let clear_suid = self.tree.clears_privileges(request);
@@ -499,7 +518,7 @@ impl fuser::Filesystem for MountedFilesystem {
             check.await?;
             removal.finish(files.copy((from, offset), (to, to_offset), length, clear_suid).await?).await
         };
-        self.respond(("copy_file_range", request), reply, operation, |reply, size| reply.written(size));
+        self.respond(("copy_file_range", request), reply, operation, |reply, size| reply.copied(size.into()));
     }
 
     fn statfs(&self, request: &Request, inode: INodeNo, reply: ReplyStatfs) {
@@ -516,14 +535,15 @@ impl fuser::Filesystem for MountedFilesystem {
         inode: INodeNo,
         name: &OsStr,
         value: &[u8],
-        flags: i32,
+        flags: XattrFlags,
         _: u32,
+        _: bool,
         reply: ReplyEmpty,
     ) {
         let name = name.as_bytes().to_vec();
         let value = value.to_vec();
         let operation = self.current_user(request).run(move |tree, user| async move {
-            tree.set_xattr(&user, inode, &name, &value, flags).await.map_err(FuseError::stale_if_missing)
+            tree.set_xattr(&user, inode, &name, &value, flags.bits()).await.map_err(FuseError::stale_if_missing)
         });
         self.respond_empty(("setxattr", request), reply, operation);
     }
@@ -565,19 +585,19 @@ impl fuser::Filesystem for MountedFilesystem {
         inode: INodeNo,
         handle: FileHandle,
         owner: LockOwner,
-        start: u64,
-        end: u64,
-        typ: i32,
-        pid: u32,
+        first: u64,
+        last: u64,
+        kind: LockType,
         reply: ReplyLock,
     ) {
         let files = self.files.clone();
         let inode = self.tree.ids.to_inode(inode);
-        let call = LockCall { owner: owner.0, first: start, last: end, kind: typ, pid, thread: request.pid() };
+        let family = LockFamily::Ranges;
+        let call = LockCall { owner: owner.0, family, first, last, kind, pid: 0, thread: request.pid() };
         let operation = async move { files.locks.test(inode, call, &files.actor_of(handle)).await };
         self.respond(("getlk", request), reply, operation, move |reply, conflict| match conflict {
             Some(lock) => reply.locked(lock.first, lock.last, lock.kind, lock.pid),
-            None => reply.locked(start, end, libc::F_UNLCK, 0),
+            None => reply.locked(first, last, LockType::Unlock, 0),
         });
     }
 
@@ -587,17 +607,48 @@ impl fuser::Filesystem for MountedFilesystem {
         inode: INodeNo,
         handle: FileHandle,
         owner: LockOwner,
-        start: u64,
-        end: u64,
-        typ: i32,
+        first: u64,
+        last: u64,
+        kind: LockType,
         pid: u32,
+        sleep: bool,
+        reply: ReplyEmpty,
+    ) {
+        let family = LockFamily::Ranges;
+        let call = LockCall { owner: owner.0, family, first, last, kind, pid, thread: request.pid() };
+        self.set_lock(request, inode, handle, call, sleep, reply);
+    }
+
+    fn flock(
+        &self,
+        request: &Request,
+        inode: INodeNo,
+        handle: FileHandle,
+        owner: LockOwner,
+        kind: LockType,
+        pid: u32,
+        sleep: bool,
+        reply: ReplyEmpty,
+    ) {
+        let family = LockFamily::Whole;
+        let call = LockCall { owner: owner.0, family, first: 0, last: u64::MAX, kind, pid, thread: request.pid() };
+        self.set_lock(request, inode, handle, call, sleep, reply);
+    }
+}
+
+impl MountedFilesystem {
+    fn set_lock(
+        &self,
+        request: &Request,
+        inode: INodeNo,
+        handle: FileHandle,
+        call: LockCall,
         sleep: bool,
         reply: ReplyEmpty,
     ) {
         let files = self.files.clone();
         let inode = self.tree.ids.to_inode(inode);
-        let call = LockCall { owner: owner.0, first: start, last: end, kind: typ, pid, thread: request.pid() };
-        let check = (typ != libc::F_UNLCK).then(|| self.enabled_check(request));
+        let check = (call.kind != LockType::Unlock).then(|| self.enabled_check(request));
         // An unlock must happen even if the program gets an error because of an outage.
         let operation = self.complete(async move {
             if let Some(check) = check {

@@ -73,7 +73,7 @@ impl MountedFilesystem {
             let dot = attributes::dot_entry(ids.to_kernel(slice.directory));
             for (next_offset, name) in slice.dots() {
                 // The kernel uses only the inode number of these entries.
-                if reply.add(dot.ino, next_offset, name, &Duration::ZERO, &dot, ids.generation(dot.ino)) {
+                if reply.add(next_offset, name, &Duration::ZERO, &dot, ids.generation(dot.ino)) {
                     return reply.ok();
                 }
             }
@@ -88,8 +88,7 @@ impl MountedFilesystem {
                     let ttl = pending_reply.entry(name, attributes, sibling.map(|sibling| sibling.inode));
                     // The kernel then looks the name up at each use, which the cluster refuses.
                     let ttl = if slice.hides_entries() { Duration::ZERO } else { ttl };
-                    if reply.add(attr.ino, *next_offset, OsStr::from_bytes(name), &ttl, &attr, ids.generation(attr.ino))
-                    {
+                    if reply.add(*next_offset, OsStr::from_bytes(name), &ttl, &attr, ids.generation(attr.ino)) {
                         pending_reply.revert_entry(attributes.inode);
                         break;
                     }

@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use client::Attributes;
 use fuser::{
-    Errno, Generation, INodeNo, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty,
-    ReplyEntry, ReplyLock, ReplyLseek, ReplyOpen, ReplyStatfs, ReplyWrite, ReplyXattr, Request,
+    Errno, Generation, INodeNo, ReplyAttr, ReplyCopyFileRange, ReplyCreate, ReplyData, ReplyDirectory,
+    ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyLock, ReplyLseek, ReplyOpen, ReplyStatfs, ReplyWrite, ReplyXattr,
+    Request,
 };
 use futures::future::Either;
 use futures::{FutureExt as _, TryFutureExt as _};
@@ -70,7 +71,7 @@ impl_error_reply!(
     ReplyEntry,
     ReplyLock
 );
-impl_error_reply!(ReplyLseek, ReplyOpen, ReplyStatfs, ReplyWrite, ReplyXattr);
+impl_error_reply!(ReplyCopyFileRange, ReplyLseek, ReplyOpen, ReplyStatfs, ReplyWrite, ReplyXattr);
 
 fn reply_entry(
     coherence: &Arc<Coherence>,

@@ -48,11 +48,6 @@ impl FuseError {
         matches!(self, Self::Cluster(error) if error.code() == Code::TimedOut)
     }
 
-    /// Returns whether the cluster denied permission.
-    pub(crate) fn is_denied(&self) -> bool {
-        matches!(self, Self::Cluster(error) if error.code() == Code::Denied)
-    }
-
     /// Returns whether a retry may succeed, for example because no namenode was reachable.
     pub(crate) fn is_temporary(&self) -> bool {
         matches!(self, Self::Cluster(error) if error.kind() == ErrorKind::Retry)

@@ -20,11 +20,13 @@ pub(crate) struct UserMap {
     has_cluster_groups: bool,
 }
 
+const ALL_UIDS: RangeInclusive<u32> = 0..=u32::MAX;
+
 impl UserMap {
     /// Creates the map. `acts_for` comes from the mount's key, and `local_uid` is the uid of this process.
     pub(crate) fn new(mount_user: User, acts_for: &[RangeInclusive<u32>], local_uid: u32, root_squash: bool) -> Self {
         let is_root = acts_for.is_empty() && mount_user.uid == 0 && local_uid == 0;
-        let delegated_uids = if is_root { vec![0..=u32::MAX] } else { acts_for.to_vec() };
+        let delegated_uids = if is_root { vec![ALL_UIDS] } else { acts_for.to_vec() };
         let root_squash = root_squash || (mount_user.uid != 0 && !delegated_uids.is_empty());
         Self { mount_user, delegated_uids, root_squash, path_checks: PathChecks::Cluster, has_cluster_groups: false }
     }

@@ -7,7 +7,7 @@ use client::{
     AttrChange, Attributes, Client, ContentOptions, CreateOptions, HandleOptions, Kind, MkdirOptions, NewHandleFile,
     NodeOptions, User,
 };
-use fuser::{Errno, FileHandle, INodeNo, RenameFlags, Request, TimeOrNow};
+use fuser::{Errno, FileHandle, FileType, INodeNo, Mode, RenameFlags, Request, TimeOrNow};
 use types::{Code, InodeId, Name};
 use write_back::WriteOrigin;
 
@@ -49,15 +49,15 @@ pub(crate) struct CreationMode {
 }
 
 impl CreationMode {
-    pub(crate) fn permissions(self) -> u32 {
-        self.mode & 0o7777
+    pub(crate) fn new(mode: Mode, umask: Mode) -> Self {
+        Self { mode: mode.bits().into(), umask: umask.bits().into() }
     }
 
     /// Returns the options for a new file that `user` owns.
     pub(crate) fn file(self, user: &User) -> NewHandleFile {
         let uid = Some(user.uid);
         let gid = Some(user.gid);
-        NewHandleFile { mode: self.permissions(), umask: self.umask, uid, gid, ..NewHandleFile::default() }
+        NewHandleFile { mode: self.mode, umask: self.umask, uid, gid, ..NewHandleFile::default() }
     }
 }
 
@@ -373,8 +373,7 @@ impl MountedTree {
         }
         let uid = Some(user.uid);
         let gid = Some(user.gid);
-        let options =
-            MkdirOptions { parents: false, mode: creation_mode.permissions(), umask: creation_mode.umask, uid, gid };
+        let options = MkdirOptions { parents: false, mode: creation_mode.mode, umask: creation_mode.umask, uid, gid };
         Ok(self.client_for(user).mkdir(self.child_place(parent, name)?, options).await?)
     }
 
@@ -422,28 +421,25 @@ impl MountedTree {
         user: &User,
         parent: INodeNo,
         name: &[u8],
+        file_type: FileType,
         creation_mode: CreationMode,
         device: u32,
     ) -> Result<Attributes, FuseError> {
         let client = self.client_for(user);
         let place = self.child_place(parent, name)?;
-        let kind = match creation_mode.mode & libc::S_IFMT {
-            libc::S_IFIFO => Kind::Fifo,
-            libc::S_IFSOCK => Kind::Socket,
-            libc::S_IFCHR => Kind::CharDevice,
-            libc::S_IFBLK => Kind::BlockDevice,
-            0 | libc::S_IFREG => {
-                let options = CreateOptions {
-                    mode: creation_mode.permissions(),
-                    umask: creation_mode.umask,
-                    ..CreateOptions::default()
-                };
+        let kind = match file_type {
+            FileType::NamedPipe => Kind::Fifo,
+            FileType::Socket => Kind::Socket,
+            FileType::CharDevice => Kind::CharDevice,
+            FileType::BlockDevice => Kind::BlockDevice,
+            FileType::RegularFile => {
+                let options =
+                    CreateOptions { mode: creation_mode.mode, umask: creation_mode.umask, ..CreateOptions::default() };
                 return Ok(client.put(place, bytes::Bytes::new(), options).await?);
             }
-            _ => return Err(Errno::EINVAL.into()),
+            FileType::Directory | FileType::Symlink => return Err(Errno::EINVAL.into()),
         };
-        let options =
-            NodeOptions { mode: creation_mode.permissions(), umask: creation_mode.umask, device: device.into() };
+        let options = NodeOptions { mode: creation_mode.mode, umask: creation_mode.umask, device: device.into() };
         Ok(client.mknod(place, kind, options).await?)
     }
 

@@ -146,7 +146,7 @@ impl TrashEmptier<'_> {
             }
         }
         if has_current && !has_recent_checkpoint {
-            let name = now.to_zoned(zone).strftime(CHECKPOINT_FORMAT).to_string();
+            let name = now.to_zoned_datetime(zone).strftime(CHECKPOINT_FORMAT).to_string();
             match owner.rename(entry(trash.inode, CURRENT), entry(trash.inode, name.as_bytes()), false).await {
                 // Another gateway was faster.
                 Err(error) if matches!(error.code(), Code::NotFound | Code::Exists) => {}

@@ -206,7 +206,6 @@ mod tests {
 
     use bytes::{Buf as _, BufMut as _};
     use tokio_rustls::rustls::ServerConfig;
-    use tokio_rustls::rustls::crypto::ring;
     use tokio_rustls::rustls::server::ResolvesServerCertUsingSni;
 
     use super::*;
@@ -268,7 +267,7 @@ mod tests {
 
     #[tokio::test]
     async fn configured_tls_must_be_started_first() {
-        let builder = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
+        let builder = ServerConfig::builder_with_provider(tls_trust::crypto_provider());
         let builder = builder.with_safe_default_protocol_versions().expect("supported").with_no_client_auth();
         let config = Arc::new(builder.with_cert_resolver(Arc::new(ResolvesServerCertUsingSni::new())));
         let tls = || Some(TlsAcceptor::from(config.clone()));

@@ -100,7 +100,7 @@ async fn downgraded_lock_shows_its_writes_to_readers() -> Result<()> {
     cluster.finish(&[]).await
 }
 
-/// A daemon in another pid namespace cannot inspect its caller to distinguish `flock` from `fcntl`.
+/// A daemon in another pid namespace cannot inspect its caller.
 #[tokio::test(flavor = "multi_thread")]
 async fn locks_work_across_pid_namespaces() -> Result<()> {
     if crate::skipped("locks_work_across_pid_namespaces") {
@@ -136,6 +136,12 @@ async fn locks_work_across_pid_namespaces() -> Result<()> {
             lock(&contender, FlockOperation::Unlock)?;
         }
     }
+    // The two kinds of lock are independent.
+    let file = open(&isolated_mount.path().join("file"))?;
+    for operation in [FlockOperation::NonBlockingLockExclusive, FlockOperation::Unlock] {
+        LOCK_CALLS.iter().try_for_each(|(_, lock)| lock(&file, operation))?;
+    }
+    drop(file);
     // Signals do not reach this daemon, so stop it by unmounting.
     rustix::mount::unmount(isolated_mount.path(), rustix::mount::UnmountFlags::empty())?;
     isolated_mount.finish().await?;

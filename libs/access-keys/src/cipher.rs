@@ -1,7 +1,7 @@
 //! The sealed form of secrets and session tokens: a version, a random nonce, and the XChaCha20-Poly1305 ciphertext.
 
+use chacha20poly1305::XChaCha20Poly1305;
 use chacha20poly1305::aead::{Aead as _, KeyInit as _, Payload};
-use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 
 use crate::error::SecretError;
 use crate::random;
@@ -19,13 +19,12 @@ pub(crate) fn seal(cipher: &XChaCha20Poly1305, associated_data: &str, value: &[u
     let mut nonce = [0; NONCE_BYTES];
     random::fill(&mut nonce)?;
     let payload = Payload { msg: value, aad: associated_data.as_bytes() };
-    let ciphertext =
-        cipher.encrypt(XNonce::from_slice(&nonce), payload).expect("the value is within the cipher's length limit");
+    let ciphertext = cipher.encrypt(&nonce.into(), payload).expect("the value is within the cipher's length limit");
     Ok([&[VERSION][..], &nonce, &ciphertext].concat())
 }
 
 /// Returns `None` if the value is damaged, or was sealed with another key or other associated data.
 pub(crate) fn open(cipher: &XChaCha20Poly1305, associated_data: &str, sealed: &[u8]) -> Option<Vec<u8>> {
-    let (nonce, ciphertext) = sealed.strip_prefix(&[VERSION])?.split_at_checked(NONCE_BYTES)?;
-    cipher.decrypt(XNonce::from_slice(nonce), Payload { msg: ciphertext, aad: associated_data.as_bytes() }).ok()
+    let (nonce, ciphertext) = sealed.strip_prefix(&[VERSION])?.split_first_chunk::<NONCE_BYTES>()?;
+    cipher.decrypt(nonce.into(), Payload { msg: ciphertext, aad: associated_data.as_bytes() }).ok()
 }

@@ -77,7 +77,7 @@ impl Proxy {
                 None => rules,
             },
         }
-        .build())
+        .build_lossy())
     }
 }
 

@@ -59,7 +59,7 @@ impl TlsSettings {
     ///
     /// With `client_authorities`, a file of certificates, clients must present a certificate that one of them has issued.
     pub fn server_config(&self, client_authorities: Option<&Path>) -> Result<ServerConfig, TlsError> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = tls_trust::crypto_provider();
         let verifier = match client_authorities {
             Some(path) => {
                 let mut roots = RootCertStore::empty();
@@ -107,7 +107,7 @@ impl TlsSettings {
             chain.iter().map(|certificate| Certificate::from_der(certificate)).collect();
         let certificates = certificates
             .map_err(|error| file_error(&self.certificate, format!("holds a damaged certificate: {error}")))?;
-        let provider = rustls::crypto::ring::default_provider();
+        let provider = tls_trust::crypto_provider();
         // Either file may contain extra entries, so search for a matching pair.
         let mut key_error = None;
         for key in keys {

@@ -131,7 +131,7 @@ impl ServerCertificate {
     }
 
     pub(crate) fn acceptor(&self) -> TlsAcceptor {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = tls_trust::crypto_provider();
         let builder = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
         let builder = builder.expect("the provider supports the default versions");
         let mut config = builder.with_no_client_auth().with_cert_resolver(Arc::clone(&self.0) as _);

@@ -2,7 +2,6 @@
 //!
 //! Names are `ashlar_PART_WHAT_UNIT`; times are in seconds, sizes in bytes, counters end in `_total`.
 
-mod label;
 mod queue;
 mod streak;
 
@@ -11,7 +10,6 @@ use std::collections::BTreeSet;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 
-pub use label::LabelText;
 pub use queue::{QueueGauge, QueueGauges, QueuedGuard};
 pub use streak::RefusalStreak;
 

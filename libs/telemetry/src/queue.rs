@@ -10,8 +10,6 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
 
-use crate::LabelText;
-
 /// Tracks the depth and age of a queue. It is cheap enough to update for every message.
 #[derive(Debug, Default)]
 pub struct QueueGauge {
@@ -72,11 +70,11 @@ impl Drop for QueuedGuard {
 
 /// A collector that exports named queues as `queue_depth` and `queue_oldest_seconds`.
 #[derive(Debug, Default)]
-pub struct QueueGauges(Vec<(LabelText, Arc<QueueGauge>)>);
+pub struct QueueGauges(Vec<(String, Arc<QueueGauge>)>);
 
 impl QueueGauges {
     pub fn add(&mut self, name: impl Into<String>, queue: &Arc<QueueGauge>) {
-        self.0.push((LabelText(name.into()), Arc::clone(queue)));
+        self.0.push((name.into(), Arc::clone(queue)));
     }
 }
 

@@ -11,13 +11,19 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rustls::client::WebPkiServerVerifier;
-use rustls::crypto::ring::default_provider;
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, RootCertStore};
 use types::text::io_reason;
 
 pub use pem::{PemError, PemFile};
 use verifier::{AUTHORITY_AS_SERVER, ConfiguredVerifier};
+
+/// Returns the cryptography of TLS with certificates.
+#[expect(deprecated, reason = "ring has no post-quantum key exchange: docs/decisions/0149-versions.md")]
+pub fn crypto_provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
 
 /// The size of the largest file that is read. The authorities of a system take less than 1 MiB.
 const MAX_FILE_BYTES: u64 = 16 << 20;
@@ -70,7 +76,7 @@ impl TrustedAuthorities {
 
     /// Returns the configuration of a client that has no certificate of its own.
     pub fn into_client_config(self) -> ClientConfig {
-        let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+        let builder = ClientConfig::builder_with_provider(crypto_provider())
             .with_safe_default_protocol_versions()
             .expect("ring supports the default versions of TLS");
         match self.verifier() {
@@ -82,7 +88,7 @@ impl TrustedAuthorities {
 
     /// Returns the verifier of servers, or `None` if there is no authority.
     fn verifier(&self) -> Option<ConfiguredVerifier> {
-        let builder = WebPkiServerVerifier::builder_with_provider(self.roots.clone(), Arc::new(default_provider()));
+        let builder = WebPkiServerVerifier::builder_with_provider(self.roots.clone(), crypto_provider());
         Some(ConfiguredVerifier { standard: builder.build().ok()?, configured: self.configured.clone() })
     }
 }

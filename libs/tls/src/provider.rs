@@ -9,6 +9,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::{DigitallySignedStruct, Error, PeerIncompatible, SignatureScheme};
 
 /// Returns the provider with TLS 1.3 cipher suites only. It uses AES-128, which is faster than AES-256.
+#[expect(deprecated, reason = "ring has no post-quantum key exchange: docs/decisions/0149-versions.md")]
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     let aes = cipher_suite::TLS13_AES_128_GCM_SHA256;
     let chacha = cipher_suite::TLS13_CHACHA20_POLY1305_SHA256;

@@ -156,7 +156,7 @@ async fn peer_without_the_secret_key_is_refused() {
         let der = rustls::pki_types::pem::PemObject::from_pem_slice(pem.as_bytes()).expect("a key");
         rustls::crypto::ring::sign::any_supported_type(&der).expect("supported")
     };
-    let provider = || Arc::new(rustls::crypto::ring::default_provider());
+    let provider = tls_trust::crypto_provider;
 
     let mismatched_key = Arc::new(rustls::sign::CertifiedKey::new(vec![spki(&server)], signer.clone()));
     let impostor = rustls::ServerConfig::builder_with_provider(provider())

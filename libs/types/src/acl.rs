@@ -187,8 +187,8 @@ impl Acl {
     /// entries.
     pub fn of_xattr(value: &[u8]) -> Result<Option<Self>, AclError> {
         let entries = value.strip_prefix(&VERSION).ok_or(AclError::Version)?;
-        let chunks = entries.chunks_exact(ENTRY_BYTES);
-        if !chunks.remainder().is_empty() {
+        let (chunks, rest) = entries.as_chunks::<ENTRY_BYTES>();
+        if !rest.is_empty() {
             return Err(AclError::Cut);
         }
         if entries.is_empty() {

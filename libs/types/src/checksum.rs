@@ -45,8 +45,8 @@ pub fn append_words(block: BlockId, first_chunk: u64, data: &[u8], checksums: &m
 /// If `checksums` does not have exactly one entry per chunk. Callers validate the frame first.
 pub fn verify(block: BlockId, first_chunk: u64, data: &[u8], checksums: &[u8]) -> Result<(), Mismatch> {
     assert_eq!(checksums.len() as u64, 4 * chunks_in(data.len() as u64), "expected one checksum per chunk");
-    for ((chunk, bytes), stored) in (first_chunk..).zip(data.chunks(CHUNK)).zip(checksums.chunks_exact(4)) {
-        let stored = u32::from_le_bytes(stored.try_into().expect("chunks_exact yields 4 bytes"));
+    for ((chunk, bytes), stored) in (first_chunk..).zip(data.chunks(CHUNK)).zip(checksums.as_chunks().0) {
+        let stored = u32::from_le_bytes(*stored);
         let computed = word(block, chunk, bytes);
         if stored != computed {
             return Err(Mismatch { block, chunk, stored, computed });

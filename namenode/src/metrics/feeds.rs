@@ -6,7 +6,6 @@ use namespace::view::{View, ViewError};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use telemetry::LabelText;
 use types::{InodeId, Timestamp};
 
 use super::snapshots::DirectoryLabel;
@@ -42,7 +41,7 @@ impl FeedGauges {
     }
 
     fn set(&self, directory: String, values: [u64; 3]) {
-        let label = DirectoryLabel { directory: LabelText(directory) };
+        let label = DirectoryLabel { directory };
         for (family, value) in self.families().into_iter().zip(values) {
             family.get_or_create(&label).set(i64::try_from(value).unwrap_or(i64::MAX));
         }

@@ -8,12 +8,11 @@ use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use telemetry::LabelText;
 use types::{InodeId, Timestamp};
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub(super) struct DirectoryLabel {
-    pub(super) directory: LabelText,
+    pub(super) directory: String,
 }
 
 type DirectorySeconds = Family<DirectoryLabel, Gauge<f64, AtomicU64>>;
@@ -49,7 +48,7 @@ impl SnapshotGauges {
     /// Gives each family a member, because an empty family is not encoded.
     #[cfg(test)]
     pub(super) fn add_example(&self) {
-        let label = DirectoryLabel { directory: LabelText("/data".to_owned()) };
+        let label = DirectoryLabel { directory: "/data".to_owned() };
         for family in [&self.schedule_delay, &self.mirror_lag, &self.mirror_interval] {
             family.get_or_create(&label).set(0.0);
         }
@@ -68,7 +67,7 @@ impl SnapshotGauges {
         self.bytes.set(i64::try_from(totals.raw_bytes).unwrap_or(i64::MAX));
         [&self.schedule_delay, &self.mirror_lag, &self.mirror_interval].into_iter().for_each(Family::clear);
         for directory in directories {
-            let label = DirectoryLabel { directory: LabelText(String::from_utf8_lossy(&directory.path).into_owned()) };
+            let label = DirectoryLabel { directory: String::from_utf8_lossy(&directory.path).into_owned() };
             if let Some(due) = directory.settings.schedules.iter().map(|schedule| schedule.next).min() {
                 self.schedule_delay.get_or_create(&label).set(now.since(due).as_secs_f64());
             }

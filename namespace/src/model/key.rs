@@ -231,7 +231,7 @@ pub(crate) fn all_directories() -> KeyRange {
 
 /// Returns the ranges of all rows that can hold an inode.
 pub(crate) fn inode_ranges() -> [KeyRange; 2] {
-    [b'h', b'n'].map(|tag| KeyRange::with_prefix(vec![tag]))
+    b"hn".map(|tag| KeyRange::with_prefix(vec![tag]))
 }
 
 pub(crate) fn link(inode: InodeId) -> Vec<u8> {
@@ -367,7 +367,7 @@ pub(crate) fn delegations_below(ancestor: InodeId) -> KeyRange {
 
 /// Returns the ranges of all rows that belong to delegations.
 pub(crate) fn delegation_ranges() -> [KeyRange; 3] {
-    [b'D', b'E', b'H'].map(|tag| KeyRange::with_prefix(vec![tag]))
+    b"DEH".map(|tag| KeyRange::with_prefix(vec![tag]))
 }
 
 pub(crate) fn holder(session: SessionId) -> Vec<u8> {

@@ -15,6 +15,6 @@ tree=$(
 # This writes only the files that differ from the last build, so cargo keeps the other crates.
 GIT_INDEX_FILE=$work/index git --work-tree "$work/source" read-tree --reset -u "$tree"
 cd "$work/source"
-CARGO_TARGET_DIR=$work/target cargo build --quiet --locked --ignore-rust-version --package cluster-sim --profile simulation \
+CARGO_TARGET_DIR=$work/target cargo build --quiet --locked --package cluster-sim --profile simulation \
     --config .cargo/simulation.toml >&2
 echo "$work/target/simulation/cluster-sim"

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use proto::v1;
-use rand_chacha::rand_core::RngCore as _;
+use rand_chacha::rand_core::Rng as _;
 
 use crate::site::{Fleet, Measurements};
 use crate::table::{PARITY, REPLICAS, ReplicaTable};

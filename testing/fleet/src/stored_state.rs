@@ -10,7 +10,7 @@ use namespace::memory::MemoryView;
 use namespace::row::BlockLocation;
 use namespace::synthetic::SyntheticState;
 use namespace::view::{Row, RowWrite};
-use rand_chacha::rand_core::RngCore;
+use rand_chacha::rand_core::Rng;
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, DB, DBCompressionType, IngestExternalFileOptions, IteratorMode, Options,
     SstFileWriter,
@@ -27,12 +27,7 @@ const BLOCKS_PER_FILE: usize = 64;
 const FILES_PER_DIRECTORY: usize = 1000;
 
 /// Adds files with `count` blocks below /old to a state without blocks, and their replicas to the table.
-pub(crate) fn generate(
-    directory: &Path,
-    count: usize,
-    table: &mut ReplicaTable,
-    random: &mut impl RngCore,
-) -> Result<()> {
+pub(crate) fn generate(directory: &Path, count: usize, table: &mut ReplicaTable, random: &mut impl Rng) -> Result<()> {
     let options = options();
     let old = DB::open_cf(&options, directory, [RAFT])?;
     let applied: Vec<_> =
@@ -61,7 +56,7 @@ fn add_files(
     files: &mut TableFiles<'_>,
     count: usize,
     table: &mut ReplicaTable,
-    random: &mut impl RngCore,
+    random: &mut impl Rng,
 ) -> Result<()> {
     let locate = |volume: usize| {
         let node = NodeId::new(table.nodes[volume / table.volumes_per_node].id);
@@ -93,7 +88,7 @@ fn add_files(
 }
 
 /// Draws one volume, and two on different datanodes in another rack.
-fn place(table: &ReplicaTable, random: &mut impl RngCore) -> [usize; REPLICAS] {
+fn place(table: &ReplicaTable, random: &mut impl Rng) -> [usize; REPLICAS] {
     let mut draw = |count: usize| random.next_u32() as usize % count;
     let width = table.nodes_per_rack;
     let racks = table.nodes.len() / width;

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 
 use fuzz::{FuzzTarget, TARGETS};
 use rand_chacha::ChaCha8Rng;
-use rand_chacha::rand_core::{RngCore, SeedableRng};
+use rand_chacha::rand_core::{Rng, SeedableRng};
 
 /// The number of mutated inputs per target.
 const INPUTS_PER_TARGET: usize = 30_000;

@@ -14,8 +14,9 @@ use std::time::{Duration, SystemTime};
 
 use fuser::{
     Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo, InitFlags, KernelConfig,
-    LockOwner, MountOption, OpenFlags, Owner, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus,
-    ReplyEmpty, ReplyEntry, ReplyOpen, ReplyWrite, Request, Session, SessionACL, WriteFlags,
+    LockOwner, Mode, MountOption, OpenFlags, Owner, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory,
+    ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyWrite, Request, SecurityContext, Session, SessionACL,
+    WriteFlags,
 };
 use nonpoison::Mutex;
 
@@ -188,16 +189,17 @@ impl Filesystem for Passthrough {
         request: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        umask: u32,
+        mode: Mode,
+        umask: Mode,
         _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
         let create = || {
             let path = self.child(parent, name)?;
             fs::create_dir(&path)?;
             lchown(&path, request.uid(), request.gid())?;
-            fs::set_permissions(&path, fs::Permissions::from_mode(mode & !umask))?;
+            fs::set_permissions(&path, fs::Permissions::from_mode((mode - umask).bits().into()))?;
             self.entry(&path)
         };
         respond!(reply, create(), |attr| reply.entry(&CACHE_TTL, &attr, Generation(0)));
@@ -228,16 +230,22 @@ impl Filesystem for Passthrough {
         request: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        umask: u32,
-        _: i32,
+        mode: Mode,
+        umask: Mode,
+        _: OpenFlags,
         _: bool,
         _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
         let create_file = || {
             let path = self.child(parent, name)?;
-            let file = OpenOptions::new().read(true).write(true).create(true).mode(mode & !umask).open(&path)?;
+            let file = OpenOptions::new()
+                .read(true)
+                .write(true)
+                .create(true)
+                .mode((mode - umask).bits().into())
+                .open(&path)?;
             fchown(&file, request.uid(), request.gid())?;
             Ok((self.entry(&path)?, self.open(file)))
         };
@@ -340,7 +348,7 @@ impl Filesystem for Passthrough {
         for (index, (name, ..)) in entries.iter().enumerate().skip(offset as usize) {
             // Skip entries that were removed after `opendir`.
             let Ok(attr) = self.entry(&path.join(name)) else { continue };
-            if reply.add(attr.ino, index as u64 + 1, name, &CACHE_TTL, &attr, Generation(0)) {
+            if reply.add(index as u64 + 1, name, &CACHE_TTL, &attr, Generation(0)) {
                 // The reply is full, so the kernel will not see this lookup.
                 if let Some(node) = self.inodes.lock().get_mut(&attr.ino.0) {
                     node.lookups -= 1;

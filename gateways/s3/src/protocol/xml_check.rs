@@ -85,11 +85,16 @@ pub(super) fn check(document: &[u8]) -> Result<(), XmlProblem> {
     })
 }
 
+/// The error names only its kind, and its source has the details.
+fn describe(error: &quick_xml::Error) -> String {
+    let details = std::error::Error::source(error).map_or_else(String::new, |source| format!(": {source}"));
+    format!("{error}{details}").chars().take(3 * MAX_QUOTED).collect()
+}
+
 fn walk(reader: &mut Reader<&[u8]>) -> Result<(), String> {
     let mut open: Vec<OpenElement> = Vec::new();
     loop {
-        let event =
-            reader.read_event().map_err(|error| error.to_string().chars().take(3 * MAX_QUOTED).collect::<String>())?;
+        let event = reader.read_event().map_err(|error| describe(&error))?;
         let text: &str = match &event {
             Event::Start(_) if open.len() == MAX_DEPTH => return Err("the elements are nested too deeply".to_owned()),
             Event::Start(start) => {

@@ -53,7 +53,7 @@ async fn handler_sees_whether_the_client_uses_tls() {
     assert!(get(&mut tcp_stream).await.ends_with("no TLS."));
     let mut roots = RootCertStore::empty();
     roots.add(self_signed.der().clone()).expect("a certificate");
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = tls_trust::crypto_provider();
     let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let config = config.expect("supported protocol versions").with_root_certificates(roots).with_no_client_auth();
     let connector = TlsConnector::from(Arc::new(config));

@@ -1,7 +1,6 @@
 //! Tests of how keys are loaded: rotation, outages, files and TLS.
 
 use std::fs;
-use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use futures::future::join_all;
@@ -151,7 +150,7 @@ async fn key_file_replaces_discovery_and_is_reread() {
 async fn certificate_must_come_from_the_configured_authority() {
     let identity = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a new certificate");
     let key = PrivatePkcs8KeyDer::from(identity.signing_key.serialize_der());
-    let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+    let config = ServerConfig::builder_with_provider(tls_trust::crypto_provider())
         .with_safe_default_protocol_versions()
         .expect("the versions are supported")
         .with_no_client_auth()

@@ -49,8 +49,8 @@ impl Watermark {
         let mut bytes = [0; LENGTH];
         bytes[..4].copy_from_slice(MAGIC);
         let values = [self.term, self.vote, self.last_index, self.last_term];
-        for (field, value) in bytes[4..36].chunks_exact_mut(8).zip(values) {
-            field.copy_from_slice(&value.to_be_bytes());
+        for (field, value) in bytes[4..36].as_chunks_mut().0.iter_mut().zip(values) {
+            *field = value.to_be_bytes();
         }
         let crc = crc32fast::hash(&bytes[..36]);
         bytes[36..].copy_from_slice(&crc.to_be_bytes());
@@ -62,7 +62,7 @@ impl Watermark {
         if &head[..4] != MAGIC || crc != crc32fast::hash(head).to_be_bytes() {
             return None;
         }
-        let mut values = head[4..].chunks_exact(8).map(|part| u64::from_be_bytes(part.try_into().expect("8 bytes")));
+        let mut values = head[4..].as_chunks().0.iter().copied().map(u64::from_be_bytes);
         let mut next = || values.next().expect("four fields");
         Some(Self { term: next(), vote: next(), last_index: next(), last_term: next() })
     }

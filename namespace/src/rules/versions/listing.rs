@@ -158,7 +158,7 @@ impl VersionMerge<'_> {
             }
             self.rows.pop_front();
             let Some((id, row)) = versions::history_row(&row_key, &value)? else {
-                null = Some(codec::decode(&row_key, &value)?).filter(|_| current != Some(VersionId::NULL));
+                null = (current != Some(VersionId::NULL)).then_some(codec::decode(&row_key, &value)?);
                 continue;
             };
             let listed_id = if null == Some(id) { VersionId::NULL } else { id };
