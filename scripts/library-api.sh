@@ -30,6 +30,8 @@ if [ "${1:-}" = --write ]; then
     kept=$PWD/integration-tests/released/$2/api
     mkdir -p "$kept" "$work/source"
     git archive "$2" | tar --extract --touch --directory "$work/source"
+    # The checker compares only files of one format, which changes with the compiler.
+    cp rust-toolchain.toml "$work/source/"
     # The next build of a checkout must not take these crates for its own.
     rm -f "$CARGO_TARGET_DIR/checkout"
     cd "$work/source"

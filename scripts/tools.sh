@@ -112,7 +112,7 @@ install_deny() { once from_conda cargo-deny 0.19.0; }
 
 install_semver() {
     scripts/packages.sh zstd
-    once from_crates cargo-semver-checks 0.51.0
+    once from_crates cargo-semver-checks 0.52.0
 }
 
 install_nextest() {
