@@ -131,7 +131,9 @@ def test_refusal_removes_keys_until_it_ends(start_cluster, vault):
     cluster.restart()
     cluster.check_samples("/k/")
 
-    cluster.run("admin", "backup", cluster.root / "backup")
+    version = f"vault:transit/{settings['key']}@v2"
+    assert cluster.attempt("admin", "backup", cluster.root / "backup").stderr.endswith(f": {version}\n")
+    assert cluster.named_keys()["k"]["master_key_versions"] == [version]
     (cluster.root / "report").write_text(cluster.run("admin", "check-config", cluster.config_file("nn1")))
     cluster.kill(*cluster.servers)
     assert search([cluster.root], {"token": token[-32:].encode(), "control": str(settings["token_file"]).encode()}).keys() == {"control"}

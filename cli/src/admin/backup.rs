@@ -65,7 +65,7 @@ async fn write(mut backup: Backup, writer: &mut impl Write, name: &Path) -> Resu
     if !backup.master_keys().is_empty() {
         print_error(&format!(
             "a restore needs these master keys, which the backup lacks: {}",
-            backup.master_keys().join(" ")
+            backup.master_key_versions().join(" ")
         ));
     }
     Ok(length)

@@ -116,13 +116,26 @@ struct EncryptionKeyView {
     uids: Vec<u32>,
     gids: Vec<u32>,
     master_keys: Vec<String>,
+    master_key_versions: Vec<String>,
 }
 
 impl EncryptionKeyView {
     fn new(key: &EncryptionKey) -> Self {
-        let EncryptionKey { id, name, state, version, choosers, created, master_keys, .. } = key.clone();
+        let EncryptionKey { id, name, state, version, choosers, created, master_keys, master_key_versions, .. } =
+            key.clone();
         let EncryptionKeyChoosers { everyone, uids, gids } = choosers;
-        Self { name, id, state: state.name(), version, created: rfc3339(created), everyone, uids, gids, master_keys }
+        Self {
+            name,
+            id,
+            state: state.name(),
+            version,
+            created: rfc3339(created),
+            everyone,
+            uids,
+            gids,
+            master_keys,
+            master_key_versions,
+        }
     }
 }
 
@@ -170,7 +183,7 @@ async fn rewrap(admin: &Admin) -> Result<(), CliError> {
         "{} wrapped with the master key {master_key}",
         count(versions, "key version is", "key versions are")
     ))?;
-    print("earlier backups still need the previous master key".to_owned())
+    print("earlier backups still need the previous master key; make a new one before you discard it".to_owned())
 }
 
 /// Shows the uses of a key, and fails unless it may be destroyed and the user agrees.
@@ -217,7 +230,7 @@ fn table(keys: &[EncryptionKey]) -> Table {
     table.row(["KEY", "STATE", "VERSION", "CREATED", "MASTER KEY", "CHOOSERS"]);
     for key in keys {
         let [version, master_keys, choosers] = match key.version {
-            Some(version) => [version.to_string(), key.master_keys.join(","), describe(&key.choosers)],
+            Some(version) => [version.to_string(), key.master_key_versions.join(","), describe(&key.choosers)],
             None => ["-"; 3].map(str::to_owned),
         };
         table.row([

@@ -34,6 +34,8 @@ pub struct EncryptionKey {
     pub created: Timestamp,
     /// The names of the master keys that wrap its versions.
     pub master_keys: Vec<String>,
+    /// The same names, with `@vN` for each version of a transit key. Namenodes of 0.4.0 report no version.
+    pub master_key_versions: Vec<String>,
 }
 
 /// The state of an [`EncryptionKey`].
@@ -208,8 +210,18 @@ fn decode_key(wire: v1::NamedKey) -> Result<EncryptionKey, Fault> {
         v1::NamedKeyState::Destroyed => EncryptionKeyState::Destroyed,
         v1::NamedKeyState::Unspecified => return Err(protocol_fault("an encryption key has an unknown state")),
     };
-    let v1::NamedKey { id, name, version, choosers, created, master_keys, .. } = wire;
+    let v1::NamedKey { id, name, version, choosers, created, master_keys, master_key_versions, .. } = wire;
+    let master_key_versions = if master_key_versions.is_empty() { master_keys.clone() } else { master_key_versions };
     let v1::KeyChoosers { everyone, uids, gids } = choosers.unwrap_or_default();
     let choosers = EncryptionKeyChoosers { everyone, uids, gids };
-    Ok(EncryptionKey { id, name, state, version, choosers, created: Timestamp::from_nanos(created), master_keys })
+    Ok(EncryptionKey {
+        id,
+        name,
+        state,
+        version,
+        choosers,
+        created: Timestamp::from_nanos(created),
+        master_keys,
+        master_key_versions,
+    })
 }

@@ -1,21 +1,23 @@
 //! Streams a backup of the metadata. See [`crate::state::backup`] for the format.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use namespace::command::RecordBackup;
+use namespace::named_key::{NamedKeyTable, WrappedSecret};
 use proto::v1;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 use tracing::{info, warn};
-use types::Timestamp;
+use types::{ByteSize, Timestamp};
 
 use super::snapshots::{CHUNKS_IN_FLIGHT, send};
+use super::status::space;
 use super::{ServiceContext, jobs};
 use crate::state::backup;
 use crate::state::raft::SnapshotExport;
-use crate::state::store::StoreError;
 
 /// The interval at which the checkpoint is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -40,26 +42,20 @@ pub(super) fn start(service: &Arc<ServiceContext>, any_member: bool) -> Result<C
     service.clone().lifetime.tasks.spawn(async move {
         let started = service.now();
         record_backup(&service, None).await;
-        let mut master_keys = service.keyring.table().master_keys();
-        let timeout =
-            CHECKPOINT_TIMEOUT + Duration::from_secs(service.state.progress.state_bytes.get() / MIN_READ_RATE);
-        let checkpoint = tokio::select! {
-            checkpoint = tokio::time::timeout(timeout, wait_for_checkpoint(&service)) => checkpoint,
+        let earlier_keys = service.keyring.table();
+        let copy = tokio::select! {
+            copy = copy_state(&service, &chunks) => copy,
             () = keep_alive(&chunks) => return,
         };
-        let result = match checkpoint {
-            Ok(Err(reason)) => Err(format!("the state of this namenode is damaged; see ashlar admin doctor: {reason}")),
-            Ok(Ok(export)) => {
+        let result = match copy {
+            Err(error) => Err(error),
+            Ok(copy) => {
                 // A rewrap may have run while the checkpoint was created.
-                master_keys.extend(service.keyring.table().master_keys());
-                let master_keys = master_keys.into_iter().collect();
-                let sender_service = service.clone();
-                let chunks = chunks.clone();
-                let result =
-                    tokio::task::spawn_blocking(move || send_all(&sender_service, &export, master_keys, &chunks)).await;
+                let master_keys = name_master_keys([earlier_keys, service.keyring.table()]);
+                let (service, chunks) = (service.clone(), chunks.clone());
+                let result = tokio::task::spawn_blocking(move || send_all(&service, &copy, master_keys, &chunks)).await;
                 result.unwrap_or_else(|error| Err(error.to_string()))
             }
-            Err(_) => Err("cannot create a checkpoint of the state; see the namenode log".to_owned()),
         };
         match result {
             Ok(()) => record_backup(&service, Some(started)).await,
@@ -90,6 +86,46 @@ async fn keep_alive(chunks: &mpsc::Sender<Result<v1::BackupChunk, Status>>) {
     }
 }
 
+/// Returns a chunk without data that names the master keys of these tables.
+fn name_master_keys(tables: [Arc<NamedKeyTable>; 2]) -> v1::BackupChunk {
+    let secrets = || tables.iter().flat_map(|table| table.versions.values()).map(|version| &version.wrapped);
+    let names: BTreeSet<_> = secrets().map(|wrapped| wrapped.master_key.clone()).collect();
+    let versions: BTreeSet<_> = secrets().map(WrappedSecret::master_key_version).collect();
+    v1::BackupChunk {
+        data: Vec::new(),
+        master_keys: names.into_iter().collect(),
+        master_key_versions: versions.into_iter().collect(),
+    }
+}
+
+/// Returns a store with only the live rows. A checkpoint would also have replaced plaintext and destroyed keys.
+async fn copy_state(
+    service: &Arc<ServiceContext>,
+    chunks: &mpsc::Sender<Result<v1::BackupChunk, Status>>,
+) -> Result<SnapshotExport, String> {
+    let timeout = CHECKPOINT_TIMEOUT + Duration::from_secs(service.state.progress.state_bytes.get() / MIN_READ_RATE);
+    let checkpoint = tokio::time::timeout(timeout, wait_for_checkpoint(service))
+        .await
+        .map_err(|_| "cannot create a checkpoint of the state; see the namenode log")?
+        .map_err(|reason| format!("the state of this namenode is damaged; see ashlar admin doctor: {reason}"))?;
+    check_space(service, checkpoint.manifest.bytes())?;
+    let (stop, chunks) = (service.lifetime.stop.clone(), chunks.clone());
+    let copy = move || checkpoint.copy_live_rows(&|| stop.is_cancelled() || chunks.is_closed());
+    let result = service.lifetime.tasks.spawn_blocking(copy).await.map_err(|error| error.to_string())?;
+    result.map_err(|error| error.to_string())
+}
+
+/// Fails unless a copy of the state leaves room for the log. A namenode stops when its disk is full.
+fn check_space(service: &ServiceContext, state_bytes: u64) -> Result<(), String> {
+    let dir = &service.member.config.settings.member.dir;
+    let (capacity, free) = space(dir);
+    let needed = ByteSize::new(state_bytes + state_bytes / 4);
+    if capacity == 0 || free >= needed.get() {
+        return Ok(());
+    }
+    Err(format!("a backup needs {} of free space in {} for a temporary copy", needed.human(), dir.display()))
+}
+
 /// Returns a verified checkpoint, or the damage that prevents one.
 async fn wait_for_checkpoint(service: &ServiceContext) -> Result<Arc<SnapshotExport>, String> {
     let min_index = service.state.progress.applied.get();
@@ -107,12 +143,11 @@ async fn wait_for_checkpoint(service: &ServiceContext) -> Result<Arc<SnapshotExp
 fn send_all(
     service: &ServiceContext,
     export: &SnapshotExport,
-    mut master_keys: Vec<String>,
+    mut master_keys: v1::BackupChunk,
     chunks: &mpsc::Sender<Result<v1::BackupChunk, Status>>,
 ) -> Result<(), String> {
-    let mut emit = |data| {
-        chunks.blocking_send(Ok(v1::BackupChunk { data, master_keys: std::mem::take(&mut master_keys) })).is_ok()
-    };
+    let mut emit =
+        |data| chunks.blocking_send(Ok(v1::BackupChunk { data, ..std::mem::take(&mut master_keys) })).is_ok();
     let disconnect_error = || "the client disconnected".to_owned();
     if !emit(backup::header(&export.manifest)) {
         return Err(disconnect_error());
@@ -134,9 +169,7 @@ fn send_all(
         }
         // A restore would refuse the backup.
         if checksum.finalize() != file.crc {
-            let error = StoreError::Damaged(format!("{} has changed since it was verified", file.name));
-            service.state.store.record_error(&error);
-            return Err(error.to_string());
+            return Err(format!("{} has changed since it was written; check the disk of this namenode", file.name));
         }
     }
     info!(index = export.manifest.index, bytes = export.manifest.bytes(), "backup sent");

@@ -117,7 +117,7 @@ pub struct RestoredBackup {
     pub nodes: Vec<String>,
     /// The names of the encryption keys that are enabled.
     pub encryption_keys: Vec<String>,
-    /// The names of the master keys that its encryption keys need.
+    /// The master keys that its encryption keys need, with the versions of transit keys.
     pub master_keys: Vec<String>,
 }
 
@@ -126,7 +126,7 @@ fn summarize(store: &StateStore) -> Result<RestoredBackup, QueryError> {
     let named_keys = NamedKeyTable::load(store)?;
     Ok(RestoredBackup {
         encryption_keys: named_keys.names_in(NamedKeyState::Enabled),
-        master_keys: named_keys.master_keys().into_iter().collect(),
+        master_keys: named_keys.master_key_versions().into_iter().collect(),
         time: query::time(store)?,
         access_keys: keys.into_iter().filter(|(_, key)| !key.disabled).map(|(id, _)| id).collect(),
         nodes: query::keyed_nodes(store)?.into_iter().map(|node| node.name).collect(),

@@ -11,6 +11,7 @@
 //! 6. A copy of the state is read in full before it is used, and a store that is known to be damaged is not copied.
 
 mod bounded;
+mod copy;
 mod recent;
 mod scan;
 #[cfg(test)]
@@ -33,6 +34,7 @@ use types::ByteSize;
 
 use crate::machine;
 use bounded::BoundedSnapshot;
+pub(crate) use copy::copy_live_rows;
 pub(crate) use recent::RowCache;
 pub(crate) use view::StoreSnapshot;
 
@@ -58,6 +60,8 @@ const INDEX_PARTITION: usize = 4 << 10;
 const DELETION_TRIGGER: (usize, usize) = (512, 1024);
 /// The ratio of deletions in a whole file that also triggers it.
 const DELETION_RATIO: f64 = 0.5;
+/// The bytes of rows in one step of a full scan, and the size of its cache.
+const SCAN_BYTES: usize = 16 << 20;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
@@ -252,26 +256,30 @@ fn open(dir: &Path, cache: &Cache) -> Result<DB, StoreError> {
     DB::open_cf_descriptors(&options, dir, families).map_err(rocks_error("open"))
 }
 
-/// Reads all rows of a store that is not in use, with their checksums (invariant 6). It fails early once `is_cancelled`.
-pub(crate) fn verify(dir: &Path, is_cancelled: &dyn Fn() -> bool) -> Result<(), StoreError> {
-    const PAGE_BYTES: usize = 16 << 20;
-    let cache = Cache::new_lru_cache(PAGE_BYTES);
+/// Opens a store that is not in use for a scan.
+fn open_read_only(dir: &Path) -> Result<DB, StoreError> {
+    let cache = Cache::new_lru_cache(SCAN_BYTES);
     let families = [ROWS, RAFT].map(|name| ColumnFamilyDescriptor::new(name, family_options(&cache)));
-    let db = DB::open_cf_descriptors_read_only(&Options::default(), dir, families, false).map_err(|error| {
+    DB::open_cf_descriptors_read_only(&Options::default(), dir, families, false).map_err(|error| {
         // An IO error may only mean a lack of descriptors here.
         if error.kind() == ErrorKind::Corruption {
             StoreError::Damaged(error.into_string())
         } else {
             rocks_error("open")(error)
         }
-    })?;
+    })
+}
+
+/// Reads all rows of a store that is not in use, with their checksums (invariant 6). It fails early once `is_cancelled`.
+pub(crate) fn verify(dir: &Path, is_cancelled: &dyn Fn() -> bool) -> Result<(), StoreError> {
+    let db = open_read_only(dir)?;
     for name in [ROWS, RAFT] {
         let mut next = Some(Vec::new());
         while let Some(from) = next {
             if is_cancelled() {
                 return Err(StoreError::Rocks { action: "be verified", reason: "cancelled".to_owned() });
             }
-            next = scan::verify_page(&db, family(&db, name), &from, PAGE_BYTES)?;
+            next = scan::verify_page(&db, family(&db, name), &from, SCAN_BYTES)?;
         }
     }
     Ok(())

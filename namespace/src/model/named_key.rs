@@ -121,6 +121,17 @@ pub struct WrappedSecret {
     pub ciphertext: Vec<u8>,
 }
 
+impl WrappedSecret {
+    /// Returns the name of the master key, followed by `@vN` for the version of a transit key.
+    pub fn master_key_version(&self) -> String {
+        let version = str::from_utf8(&self.ciphertext).ok().and_then(|text| {
+            let (number, _) = text.strip_prefix("vault:v")?.split_once(':')?;
+            number.parse::<u32>().ok()
+        });
+        version.map_or_else(|| self.master_key.clone(), |version| format!("{}@v{version}", self.master_key))
+    }
+}
+
 /// One version of a named key. It exists until the key is destroyed, and its secret never changes.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct KeyVersionRow {
@@ -184,8 +195,8 @@ impl NamedKeyTable {
         self.keys.values().filter(|row| row.state == state).map(|row| row.name.clone()).collect()
     }
 
-    /// Returns the names of the master keys that are needed to unwrap all versions.
-    pub fn master_keys(&self) -> BTreeSet<String> {
-        self.versions.values().map(|row| row.wrapped.master_key.clone()).collect()
+    /// Returns the master keys that are needed to unwrap all versions, each with its own version if it has one.
+    pub fn master_key_versions(&self) -> BTreeSet<String> {
+        self.versions.values().map(|row| row.wrapped.master_key_version()).collect()
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use namespace::named_key::{KeyChoosers, NamedKeyRow, NamedKeyState, NamedKeyTable};
+use namespace::named_key::{KeyChoosers, NamedKeyRow, NamedKeyState, NamedKeyTable, WrappedSecret};
 use proto::v1;
 use proto::v1::change_named_key_request::Change;
 use tonic::Status;
@@ -57,7 +57,9 @@ fn choosers(v1::KeyChoosers { everyone, uids, gids }: v1::KeyChoosers) -> Result
 
 pub(super) fn named_key(row: &NamedKeyRow, table: &NamedKeyTable) -> v1::NamedKey {
     let KeyChoosers { everyone, uids, gids } = row.choosers.clone();
-    let master_keys: BTreeSet<_> = table.versions_of(row.id).map(|(_, version)| &version.wrapped.master_key).collect();
+    let secrets = || table.versions_of(row.id).map(|(_, version)| &version.wrapped);
+    let master_keys: BTreeSet<_> = secrets().map(|wrapped| &wrapped.master_key).collect();
+    let master_key_versions: BTreeSet<_> = secrets().map(WrappedSecret::master_key_version).collect();
     let state = match row.state {
         NamedKeyState::Enabled => v1::NamedKeyState::Enabled,
         NamedKeyState::Disabled => v1::NamedKeyState::Disabled,
@@ -71,5 +73,6 @@ pub(super) fn named_key(row: &NamedKeyRow, table: &NamedKeyTable) -> v1::NamedKe
         choosers: Some(v1::KeyChoosers { everyone, uids, gids }),
         created: row.created.nanos(),
         master_keys: master_keys.into_iter().cloned().collect(),
+        master_key_versions: master_key_versions.into_iter().collect(),
     }
 }

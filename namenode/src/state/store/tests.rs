@@ -182,3 +182,31 @@ fn bounded_snapshot_limits_steps_bytes_and_skipped_rows() {
     assert_eq!(snapshot.get(b"absent"), Ok(None));
     assert!(snapshot.has_failed());
 }
+
+#[test]
+fn copy_has_all_live_rows_and_no_replaced_value() {
+    const REPLACED: &[u8] = b"k3v9Qz-replaced-7xW1";
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let [live, checkpoint, fresh] = ["live", "checkpoint", "fresh"].map(|name| dir.path().join(name));
+    let store = open(&live);
+    // These rows need several batches.
+    let mut writes: Vec<_> = (0..10).map(|number| put(&[b'r', number], &vec![number; 1 << 20])).collect();
+    writes.extend([put(b"a", REPLACED), put(b"b", REPLACED)]);
+    store.commit(&writes, &applied_at(1)).expect("stored");
+    store.flush().expect("flushed");
+    let state = store.state();
+    // The snapshot keeps a compaction from dropping the old values.
+    let _reader = state.snapshot();
+    store.commit(&[put(b"a", b"new"), RowWrite { key: b"b".to_vec(), value: None }], &applied_at(2)).expect("stored");
+    store.checkpoint(&checkpoint).expect("created");
+
+    let copy = copy_live_rows(&checkpoint, &fresh, &|| false).expect("copied");
+    assert_eq!(copy.scan(b"a", b"z", 99), store.scan(b"a", b"z", 99));
+    assert_eq!((copy.applied(), copy.persisted()), (Ok(Some(applied_at(2))), Ok(2)));
+    let has_replaced = |dir: &Path| {
+        let mut files = dir.read_dir().expect("readable").map(|entry| entry.expect("readable").path());
+        files.any(|path| std::fs::read(path).expect("readable").windows(REPLACED.len()).any(|bytes| bytes == REPLACED))
+    };
+    assert!(has_replaced(&checkpoint) && !has_replaced(&fresh));
+    assert!(copy_live_rows(&checkpoint, &dir.path().join("cancelled"), &|| true).is_err());
+}

@@ -6,6 +6,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
 use consensus::{Manifest, ManifestFile, Snapshots};
@@ -34,6 +35,22 @@ impl SnapshotExport {
         File::open(self.dir.join(&file.name))
     }
 
+    /// Returns a checkpoint of the same state whose files hold no replaced or removed value.
+    pub(crate) fn copy_live_rows(&self, is_cancelled: &dyn Fn() -> bool) -> Result<Self, StoreError> {
+        static COPIES: AtomicU64 = AtomicU64::new(0);
+        let number = COPIES.fetch_add(1, Ordering::Relaxed);
+        // Each removes its directory when it is dropped, also after an error.
+        let [scratch, mut copy] = ["rows", "copy"].map(|name| Self {
+            manifest: Manifest::new(self.manifest.applied(), Vec::new()),
+            dir: self.dir.with_file_name(format!("{PREFIX}{name}-{number}")),
+            last_used: Mutex::new(Instant::now()),
+        });
+        store::copy_live_rows(&self.dir, &scratch.dir, is_cancelled)?.checkpoint(&copy.dir)?;
+        copy.manifest.files = list_files(&copy.dir, &mut TableChecksums::new())
+            .map_err(|error| StoreError::Rocks { action: "be copied", reason: error.to_string() })?;
+        Ok(copy)
+    }
+
     /// Restarts the idle time of the checkpoint.
     pub(crate) fn touch(&self) {
         *self.last_used.lock() = Instant::now();
@@ -46,7 +63,9 @@ impl SnapshotExport {
 
 impl Drop for SnapshotExport {
     fn drop(&mut self) {
-        if let Err(error) = fs::remove_dir_all(&self.dir) {
+        if let Err(error) = fs::remove_dir_all(&self.dir)
+            && error.kind() != io::ErrorKind::NotFound
+        {
             warn!(dir = %self.dir.display(), %error, "cannot remove a snapshot");
         }
     }
