@@ -115,7 +115,7 @@ mod tests {
 
     fn layout_of(mut kind: Kind) -> namespace::command::FileLayout {
         let rule = Some(placement::Policy::Spread);
-        inherit(&mut kind, DirectoryPolicy { replication: Some(2), spread: rule, class: None, key: None });
+        inherit(&mut kind, DirectoryPolicy { replication: Some(2), spread: rule, ..DirectoryPolicy::default() });
         let Ok(ClientRequest::Command(mut command, _)) = request(Some(kind), &NamenodeSettings::default()) else {
             panic!("expected a decoded command")
         };

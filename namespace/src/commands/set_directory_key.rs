@@ -1,14 +1,15 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::named_key::NamedKeyRow;
+use crate::model::named_key::{LIFECYCLE_SINCE, NamedKeyRow};
 use crate::model::{AuditedOperation, DirectoryRow, InodeBody, Outcome, PathRef, Reply, Rows, key, path};
 use crate::rules::transaction::Transaction;
 use crate::rules::{directory_settings, file_keys, key_access, resolve};
 
 /// Sets or clears the encryption key for new files below a directory.
 ///
-/// The owner must be permitted to choose both the old and the new key, and so cannot undo the choice of an operator.
+/// The owner must be permitted to choose both the old and the new key, even inherited ones, and so cannot undo the choice
+/// of an operator.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct SetDirectoryKey {
     #[n(0)]
@@ -34,9 +35,13 @@ impl Operation for SetDirectoryKey {
         let new_id = new_key.as_ref().map(|key| key.id);
         new_key.as_ref().map_or(Ok(()), key_access::check_enabled)?;
         let effective_key = new_id.or(file_keys::of_directory(txn, directory.parent)?);
-        if effective_key != file_keys::of_directory(txn, row.inode)? {
-            let old_id = directory.policy.and_then(|policy| policy.key);
-            for key in old_id.into_iter().chain(new_id) {
+        let old_effective_key = file_keys::of_directory(txn, row.inode)?;
+        if effective_key != old_effective_key {
+            let keys = match txn.level() >= LIFECYCLE_SINCE {
+                true => [old_effective_key, effective_key],
+                false => [directory.policy.and_then(|policy| policy.key), new_id],
+            };
+            for key in keys.into_iter().flatten() {
                 key_access::check_may_choose(txn.caller, &NamedKeyRow::load(&txn.rows, key)?)?;
             }
         }

@@ -23,6 +23,9 @@ pub struct DirectoryPolicy {
     /// The encryption key. Needs level 4.
     #[n(3)]
     pub key: Option<KeyId>,
+    /// Present, and `true`, if the directory has the key only because it has left the tree of that key. Needs level 5.
+    #[n(4)]
+    pub is_key_pinned: Option<bool>,
 }
 
 /// A new value for one field of a [`DirectoryPolicy`].
@@ -61,6 +64,7 @@ impl InheritedPolicy {
             spread: self.spread.map(|(rule, _)| rule),
             class: self.class.map(|(class, _)| class),
             key: None,
+            is_key_pinned: None,
         }
     }
 }

@@ -13,6 +13,8 @@ use crate::model::{codec, key};
 
 /// The cluster level that introduces encryption.
 pub const SINCE: ClusterLevel = ClusterLevel::new(4);
+/// The cluster level that distinguishes chosen, inherited and pinned keys, and lets a destroyed key give up its name.
+pub const LIFECYCLE_SINCE: ClusterLevel = ClusterLevel::new(5);
 /// The maximum length of the name of a key, in bytes.
 pub const MAX_NAME: usize = 64;
 /// The maximum number of keys, including destroyed ones. Every namenode keeps all of them in memory.

@@ -19,7 +19,7 @@ pub(crate) fn nearest(view: &dyn View, directory: InodeId) -> Result<InheritedPo
     let mut policy = InheritedPolicy::default();
     let mut current = directory;
     while let Some(row) = view.directory(current)? {
-        let DirectoryPolicy { replication, spread, class, key: _ } = row.policy.unwrap_or_default();
+        let DirectoryPolicy { replication, spread, class, key: _, is_key_pinned: _ } = row.policy.unwrap_or_default();
         policy.replication = policy.replication.or(replication.map(|count| (count, current)));
         policy.spread = policy.spread.or(spread.map(|rule| (rule, current)));
         policy.class = policy.class.or(class.map(|class| (class, current)));

@@ -25,7 +25,22 @@ pub(crate) fn set_policy(
 
 /// Sets or clears the encryption key of a directory and stores the directory.
 pub(crate) fn set_key(txn: &mut Transaction<'_>, inode: InodeId, directory: &mut DirectoryRow, key: Option<KeyId>) {
-    store_policy(txn, inode, directory, DirectoryPolicy { key, ..directory.policy.unwrap_or_default() });
+    store_key(txn, inode, directory, key, None);
+}
+
+/// Sets the encryption key that a directory has inherited so far, until it returns to a tree with that key.
+pub(crate) fn pin_key(txn: &mut Transaction<'_>, inode: InodeId, directory: &mut DirectoryRow, key: KeyId) {
+    store_key(txn, inode, directory, Some(key), Some(true));
+}
+
+fn store_key(
+    txn: &mut Transaction<'_>,
+    inode: InodeId,
+    directory: &mut DirectoryRow,
+    key: Option<KeyId>,
+    is_key_pinned: Option<bool>,
+) {
+    store_policy(txn, inode, directory, DirectoryPolicy { key, is_key_pinned, ..directory.policy.unwrap_or_default() });
     match key {
         Some(_) => txn.mark(key::encrypted_directory(inode)),
         None => txn.remove(key::encrypted_directory(inode)),

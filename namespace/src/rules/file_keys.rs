@@ -3,14 +3,14 @@
 //! 1. A new file below a key is encrypted.
 //! 2. Files share content only if they have the same key.
 //! 3. A file or directory enters the tree of a key only from a directory with that key, or if it has that key itself.
-//! 4. A directory that leaves the tree of a key keeps that key for its new files.
+//! 4. A directory that leaves the tree of a key keeps that key for its new files, and inherits again when it returns.
 //!
 //! The trash, noncurrent versions and verbatim copies are exempt from 3 and 4, because they reproduce an earlier state.
 
 use encryption::KeyId;
 use types::InodeId;
 
-use crate::model::named_key::NamedKeyRow;
+use crate::model::named_key::{LIFECYCLE_SINCE, NamedKeyRow};
 use crate::model::{
     DirectoryRow, EncryptionError, InodeBody, InodeRow, Outcome, PathRef, Rows, View, ViewError, key, path,
 };
@@ -83,11 +83,22 @@ pub(crate) fn prepare_move(
         InodeBody::Symlink(_) | InodeBody::Special(_) => return Ok(()),
     };
     if target_key.is_some() {
-        return check_same(&txn.rows, target_key, own_key, || path::show(place));
+        check_same(&txn.rows, target_key, own_key, || path::show(place))?;
     }
-    if row.body == InodeBody::Directory {
-        let mut directory: DirectoryRow = txn.rows.require(&key::directory(row.inode))?;
-        directory_settings::set_key(txn, row.inode, &mut directory, own_key);
+    if row.body != InodeBody::Directory {
+        return Ok(());
+    }
+    let mut directory: DirectoryRow = txn.rows.require(&key::directory(row.inode))?;
+    let policy = directory.policy.unwrap_or_default();
+    match (target_key, own_key) {
+        (Some(_), _) if policy.is_key_pinned.is_some() => {
+            directory_settings::set_key(txn, row.inode, &mut directory, None)
+        }
+        (Some(_), _) => {}
+        (None, Some(key)) if policy.key.is_none() && txn.level() >= LIFECYCLE_SINCE => {
+            directory_settings::pin_key(txn, row.inode, &mut directory, key)
+        }
+        (None, _) => directory_settings::set_key(txn, row.inode, &mut directory, own_key),
     }
     Ok(())
 }

@@ -117,6 +117,37 @@ fn only_choosers_select_or_clear_a_key() {
 }
 
 #[test]
+fn owner_does_not_leave_an_inherited_key() {
+    let mut leader = EncryptingLeader::new();
+    let choosers = KeyChoosers { everyone: true, ..KeyChoosers::default() };
+    leader.cluster.run(SetKeyChoosers { key: BLUE, choosers }).expect("allowed");
+    leader.run(mkdir("/red/own")).expect("created");
+    assert_eq!(reason(leader.run(set_key("/red/own", Some("blue")))), Some(Reason::KeyDenied));
+    leader.cluster.run(set_key("/red/own", Some("blue"))).expect("set");
+    assert_eq!(reason(leader.run(set_key("/red/own", None))), Some(Reason::KeyDenied));
+}
+
+#[test]
+fn directory_that_returns_inherits_again_unless_its_key_was_set() {
+    let mut leader = EncryptingLeader::new();
+    for command in [mkdir("/red/inherits"), mkdir("/red/sets"), set_key("/red/sets", Some("red"))] {
+        leader.run(command).expect("done");
+    }
+    for name in ["inherits", "sets"] {
+        let places = ["/red", "/plain", "", "/red"].map(|directory| format!("{directory}/{name}"));
+        for pair in places.windows(2) {
+            leader.cluster.run(rename(&pair[0], &pair[1])).expect("moved");
+        }
+    }
+    leader.cluster.run(set_key("/red", Some("blue"))).expect("set");
+    for (path, key) in [("/red/inherits/f", BLUE), ("/red/sets/f", RED)] {
+        leader.run(put(path, b"x")).expect("stored");
+        assert_eq!(leader.stat(path).key, Some(key));
+    }
+    invariants::check(&leader.cluster.state);
+}
+
+#[test]
 fn content_does_not_cross_keys() {
     let mut leader = EncryptingLeader::with_files();
     leader.run(mkdir("/plain/d")).expect("created");

@@ -63,3 +63,9 @@ fn encrypted_rows_keep_their_bytes() {
         ]
     );
 }
+
+#[test]
+fn pinned_key_keeps_its_bytes() {
+    let policy = DirectoryPolicy { key: Some(CIPHER.key), is_key_pinned: Some(true), ..DirectoryPolicy::default() };
+    assert_eq!(encoded(policy), "85f6f6f602f5");
+}
