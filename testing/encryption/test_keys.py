@@ -56,9 +56,14 @@ def test_key_is_rotated_disabled_and_destroyed(cluster):
     cluster.encryption("disable", "k")
     cluster.encryption("destroy", "k", "--yes")
     cluster.check_refused("/k/", "destroyed")
-    for command in ("enable", "rotate", "create"):
+    for command in ("enable", "rotate"):
         assert "destroyed" in cluster.refusal(*ENCRYPTION, command, "k")
     assert cluster.named_keys()["k"]["master_keys"] == []
+    cluster.encryption("create", "k")
+    cluster.check_refused("/k/", "k~2 is destroyed")
+    cluster.run("admin", "policy", "set", "key", "k", "--path", "/k")
+    cluster.write_samples("/k/again-")
+    cluster.check_samples("/k/again-")
     operations = [json.dumps(f"{verb}EncryptionKey") for verb in ("Create", "Rotate", "Allow", "Disable", "Enable", "Destroy")]
     wait_until("all changes are audited", lambda: all(name in (cluster.root / "nn1/audit.log").read_text() for name in operations), TIMEOUT)
 

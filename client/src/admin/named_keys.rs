@@ -22,7 +22,7 @@ const SCAN_TIMEOUT: Duration = Duration::from_secs(3600);
 pub struct EncryptionKey {
     /// The number by which the stored formats refer to the key.
     pub id: u32,
-    /// The name, which is never reused.
+    /// The name. A destroyed key whose name was given to a new one is called `NAME~ID`.
     pub name: String,
     /// Whether the key is usable.
     pub state: EncryptionKeyState,

@@ -86,6 +86,11 @@ impl NamedKeyRow {
         self.revision.unwrap_or(0)
     }
 
+    /// Returns whether a new key may take the name of this one.
+    pub fn gives_up_name(&self, level: ClusterLevel) -> bool {
+        self.state == NamedKeyState::Destroyed && level >= LIFECYCLE_SINCE
+    }
+
     pub(crate) fn into_next_revision(self) -> Self {
         Self { revision: Some(self.revision() + 1), ..self }
     }

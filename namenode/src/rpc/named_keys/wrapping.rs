@@ -23,7 +23,7 @@ pub(super) async fn create(
     let _permit = begin_change(service).await?;
     let table = service.keyring.table();
     let name = name.to_owned();
-    match table.find(&name) {
+    match table.find(&name).filter(|row| !row.gives_up_name(service.state.progress.level.get())) {
         Some(row) if is_retry(service, row.id, token) => Ok(Vec::new()),
         Some(_) => Err(conflict(NamedKeyError::Exists { name })),
         None => {

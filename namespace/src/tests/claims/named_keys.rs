@@ -105,9 +105,27 @@ fn destruction_needs_disabled_key_and_is_final() {
     for command in [Command::from(set_state(Enabled)), rotate(3).into(), allow(1).into()] {
         assert_eq!(cluster.run(command), Err(NamedKeyError::Destroyed { name: name() }.into()));
     }
-    assert_eq!(cluster.run(create_key(2, "k")), Err(NamedKeyError::Exists { name: name() }.into()));
     cluster.run(rewrap()).expect("skipped");
     assert!(table(&cluster).versions.is_empty());
+}
+
+#[test]
+fn only_a_destroyed_key_gives_up_its_name() {
+    let mut cluster = without_keys();
+    let name = "n".repeat(MAX_NAME);
+    for id in 1..=3 {
+        cluster.run(create_key(id, &name)).expect("created");
+        for state in [Disabled, Destroyed] {
+            assert_eq!(
+                cluster.run(create_key(id + 1, &name)),
+                Err(NamedKeyError::Exists { name: name.clone() }.into())
+            );
+            cluster.run(SetKeyState { key: KeyId::new(id), ..set_state(state) }).expect("changed");
+        }
+    }
+    let stem = &name[..MAX_NAME - 2];
+    assert_eq!(table(&cluster).names_in(Destroyed), [format!("{stem}~1"), format!("{stem}~2"), name]);
+    crate::invariants::check(&cluster.state);
 }
 
 #[test]
