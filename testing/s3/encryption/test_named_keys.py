@@ -232,6 +232,14 @@ def test_policy_requires_a_key(s3):
     assert urllib3.request("GET", s3.generate_presigned_url("get_object", name)).data == b"url"
 
 
+def test_policy_spells_a_key_like_a_request(s3):
+    name = new_object(s3)
+    for key_id in "arn:aws:kms:eu-west-1:123456789012:key/one", "alias/one":
+        deny(s3, name["Bucket"], "s3:PutObject", {"StringEquals": {f"s3:{SSE}-aws-kms-key-id": key_id}})
+        refused(403, "AccessDenied", s3.put_object, **name, **kms("one"))
+        s3.put_object(**name, **kms("two"))
+
+
 def test_unusable_key_blocks_only_its_content(cluster, s3):
     cluster.cli("admin", "encryption", "create", "brief")
     name = new_object(s3)

@@ -10,6 +10,7 @@ use super::facts::{ConditionKey, ConditionKeyType, ConditionValue, RequestFacts}
 use super::pattern::{PatternSyntax, WildcardPattern};
 use crate::auth::policy::facts::number;
 use crate::auth::policy::malformed::PolicyError;
+use crate::protocol::sse::managed::normalize_key_pattern;
 use crate::protocol::sse::request::{KEY_ID_HEADER, SSE_HEADER};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -93,7 +94,10 @@ impl PolicyCondition {
             Some(base_operator) => (base_operator, true),
             None => (base_operator, false),
         };
-        let (matcher, negated) = parse_matcher(base_operator, values, with_variables).ok_or_else(unsupported)?;
+        let names_keys = key == ConditionKey::Header(KEY_ID_HEADER) && base_operator != "Null";
+        let normalize = |text: String| if names_keys { normalize_key_pattern(&text) } else { text };
+        let texts: Vec<String> = values.iter().map(Scalar::text).map(normalize).collect();
+        let (matcher, negated) = parse_matcher(base_operator, &texts, with_variables).ok_or_else(unsupported)?;
         let is_compatible = match (&matcher, key.kind()) {
             (ValueMatcher::Missing(_), _) => !if_exists && quantifier == Quantifier::Single,
             // A key with multiple values requires a set operator.
@@ -195,25 +199,24 @@ impl ValueMatcher {
 
 /// Returns the matcher for an operator and whether it is negated, or `None` if the operator is unknown or a value has
 /// the wrong type.
-fn parse_matcher(operator: &str, values: &[Scalar], variables: bool) -> Option<(ValueMatcher, bool)> {
-    let texts = || values.iter().map(Scalar::text).collect::<Vec<_>>();
+fn parse_matcher(operator: &str, texts: &[String], variables: bool) -> Option<(ValueMatcher, bool)> {
     let parse_patterns = |wildcards| {
         let pattern = |text: &String| WildcardPattern::parse(text, PatternSyntax { wildcards, variables });
-        texts().iter().map(pattern).collect::<Option<Vec<_>>>()
+        texts.iter().map(pattern).collect::<Option<Vec<_>>>()
     };
     let patterns = || parse_patterns(true);
-    let caseless = || Some(texts()).filter(|texts| !variables || texts.iter().all(|text| !text.contains("${")));
+    let caseless = || Some(texts.to_vec()).filter(|texts| !variables || texts.iter().all(|text| !text.contains("${")));
     let number = |comparison| {
-        let numbers = texts().iter().map(|text| number(text)).collect::<Option<Vec<f64>>>();
+        let numbers = texts.iter().map(|text| number(text)).collect::<Option<Vec<f64>>>();
         numbers.map(|numbers| ValueMatcher::Number(comparison, numbers))
     };
     let date = |comparison| {
-        let dates = texts().iter().map(|text| parse_date(text)).collect::<Option<Vec<f64>>>();
+        let dates = texts.iter().map(|text| parse_date(text)).collect::<Option<Vec<f64>>>();
         dates.map(|dates| ValueMatcher::Date(comparison, dates))
     };
-    let flags = || texts().iter().map(|text| parse_bool(text)).collect::<Option<Vec<bool>>>();
+    let flags = || texts.iter().map(|text| parse_bool(text)).collect::<Option<Vec<bool>>>();
     let networks =
-        || texts().iter().map(|text| parse_network(text)).collect::<Option<Vec<_>>>().map(ValueMatcher::Network);
+        || texts.iter().map(|text| parse_network(text)).collect::<Option<Vec<_>>>().map(ValueMatcher::Network);
     let (matcher, negated) = match operator {
         "StringEquals" => (parse_patterns(false).map(ValueMatcher::Text), false),
         "StringNotEquals" => (parse_patterns(false).map(ValueMatcher::Text), true),

@@ -63,10 +63,31 @@ pub(crate) fn key_arn(name: &str) -> String {
     format!("arn:aws:kms:::key/{name}")
 }
 
+/// Returns a key id of a policy in the form of [`key_arn`]. Its wildcards and variables stay.
+pub(crate) fn normalize_key_pattern(pattern: &str) -> String {
+    match pattern.splitn(6, ':').collect::<Vec<_>>()[..] {
+        _ if key_name(pattern) != pattern => key_arn(key_name(pattern)),
+        ["arn", _, "kms", _, _, resource] => format!("arn:aws:kms:::{resource}"),
+        [name] if !name.contains(['*', '?']) => key_arn(name),
+        _ => pattern.to_owned(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::protocol::properties::Properties;
+
+    #[test]
+    fn policies_spell_keys_like_requests() {
+        for id in ["k", "alias/k", "arn:aws:kms:eu-west-1:123456789012:key/k", "arn:aws-cn:kms:*:*:alias/k"] {
+            assert_eq!(normalize_key_pattern(id), key_arn("k"));
+        }
+        assert_eq!(normalize_key_pattern("arn:aws:kms:eu-west-1:123456789012:*"), "arn:aws:kms:::*");
+        for kept in ["*", "*/k", "arn:aws:kms:*", "${aws:username}", "arn:aws:kms:::key/${aws:username}"] {
+            assert_eq!(normalize_key_pattern(kept), kept);
+        }
+    }
 
     #[test]
     fn encoding_is_stable_and_invisible_to_readers_of_properties() {
