@@ -75,6 +75,8 @@ pub(crate) struct ClientState {
     pub(crate) storage_class: Option<Arc<str>>,
     /// The encryption key of the files that this handle creates; `None` uses the key of the directory.
     pub(crate) encryption_key: Option<KeyName>,
+    /// Whether the original of the files that this handle creates had a chosen key; `None` outside a transfer.
+    is_key_chosen: Option<bool>,
     /// The file whose key encrypts the blocks that this handle stores, instead of `encryption_key`.
     pub(crate) blocks_of: Option<InodeId>,
     /// The tasks of the writers. Each shuts down cleanly soon after its handle is dropped.
@@ -172,6 +174,7 @@ impl Client {
             policy_cache: Arc::default(),
             storage_class: None,
             encryption_key: None,
+            is_key_chosen: None,
             blocks_of: None,
             tasks: TaskTracker::new(),
             origin: None,
@@ -255,6 +258,12 @@ impl Client {
         Self(Arc::new(ClientState { encryption_key, blocks_of: None, ..state }))
     }
 
+    /// Returns a handle whose new files record their key as chosen or as inherited, whatever their directory has.
+    pub(crate) fn recording_key_choice(&self, is_chosen: bool) -> Self {
+        let state = self.shared_state(self.0.metadata.clone(), self.0.config.clone());
+        Self(Arc::new(ClientState { is_key_chosen: Some(is_chosen), ..state }))
+    }
+
     /// Returns the encryption key of this handle in its wire form, which is empty for `None`.
     pub(crate) fn wire_key(&self) -> String {
         self.0.encryption_key.as_deref().unwrap_or_default().to_owned()
@@ -267,6 +276,7 @@ impl Client {
             block_size: options.block_size.map_or(0, ByteSize::get),
             storage_class: self.wire_class(),
             encryption_key: self.wire_key(),
+            is_key_chosen: self.0.is_key_chosen,
         }
     }
 
@@ -318,6 +328,7 @@ impl Client {
             policy_cache,
             storage_class: self.0.storage_class.clone(),
             encryption_key: self.0.encryption_key.clone(),
+            is_key_chosen: self.0.is_key_chosen,
             blocks_of: self.0.blocks_of,
             tasks,
             origin: Some(self.origin().clone()),

@@ -78,7 +78,7 @@ pub use admin::namenodes::{NamenodeDetails, StopNotice};
 pub use admin::network::{NetworkReport, OldKeyPeer};
 pub use admin::policies::PolicyState;
 pub use admin::protection::Margin;
-pub use admin::reencryption::{OldCopies, Reencryption, ReencryptionProgress, SkippedFile};
+pub use admin::reencryption::{OldCopies, Reencryption, ReencryptionKey, ReencryptionProgress, SkippedFile};
 pub use admin::sessions::ClientSession;
 pub use admin::sign_on::{CallerIdentity, LoginDetails};
 pub use admin::space::{Reclaimed, RemovedSpace};

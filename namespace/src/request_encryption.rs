@@ -14,7 +14,7 @@ mod selection;
 use encryption::{Salt, SecretSource};
 
 use crate::command::{Command, Request};
-use crate::model::{QueryError, View};
+use crate::model::{QueryError, RequestEncryption, View};
 use crate::query;
 use crate::rules::access::AccessContext;
 use crate::rules::key_access;
@@ -61,12 +61,17 @@ fn encrypt_command(
     *encryption = match selection::select(view, caller, command, options)? {
         KeySelection::Plaintext => None,
         KeySelection::Unresolved => Some(payload::withhold(payload::of_command(command))),
-        KeySelection::Key { key, file } => {
+        KeySelection::Key { key, file, is_chosen } => {
             let key = key_access::usable(view, caller, key)?;
             if let Some(write) = payload::write_of(command) {
                 payload::verify_write(view, caller, write, file.as_deref())?;
             }
-            Some(payload::encrypt(payload::of_command(command), caller, &key, draw_salt())?.into())
+            let cipher = payload::encrypt(payload::of_command(command), caller, &key, draw_salt())?;
+            Some(if is_chosen && selection::records_choices(view)? {
+                RequestEncryption::Chosen(cipher)
+            } else {
+                cipher.into()
+            })
         }
     };
     Ok(())

@@ -219,3 +219,28 @@ def test_new_backup_has_nothing_that_was_replaced(cluster):
     cluster.run("admin", "backup", backup)
     assert marker.encode() not in backup.read_bytes()
     wait_until("the copies are removed", lambda: not list(cluster.root.glob("nn1/state-snapshot-*-*")), TIMEOUT)
+
+
+def test_chosen_key_is_replaced_only_on_request(cluster):
+    def keys():
+        return [cluster.json("fs", "stat", f"/k/{name}")[0]["encryption_key"] for name in ("chosen", "small")]
+
+    for name in ("north", "next"):
+        cluster.encryption("create", name)
+    assert cluster.attempt("fs", "put", "--key", "north", "-", "/k/chosen", stdin="contract " * 5000).returncode == 0
+    cluster.create_encrypted_directory("/k/own", "north")
+    cluster.run("fs", "snapshot", "allow", "/k")
+    cluster.run("fs", "snapshot", "create", "/k", "before")
+    assert "/k/own sets a key of its own, north" in cluster.run("admin", "policy", "set", "key", "next", "--path", "/k")
+    # A restore names the key of each file, and must not turn an inherited one into a choice.
+    cluster.run("fs", "rm", "--skip-trash", "/k/chosen", "/k/small")
+    cluster.run("fs", "snapshot", "restore", "--yes", "/k", "before")
+
+    cluster.encryption("rotate", "north")
+    assert "another key" not in cluster.run("fs", "encrypt", "-R", "--keep-keys", "/k")
+    assert keys() == ["north", "k"]
+    output = cluster.refusal("fs", "encrypt", "-R", "/k")
+    assert "/k/chosen: skipped: it stays under the key north" in output and "2 files got another key" in output
+    assert keys() == ["north", "next"]
+    assert "1 file got another key" in cluster.run("fs", "encrypt", "-R", "--replace-keys", "/k")
+    assert keys() == ["next", "next"]

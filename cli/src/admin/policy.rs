@@ -12,6 +12,7 @@ use types::{ByteSize, Path};
 use super::admin;
 use crate::base::exit::CliError;
 use crate::base::output::{Align, CommandOutput, Table, count};
+use crate::cluster::directory_keys::describe_other_keys;
 use crate::cluster::remote::{self, RemotePath};
 use crate::cluster::session;
 
@@ -247,6 +248,7 @@ async fn set_key(config: Config, key: Option<&str>, directory: Option<RemotePath
             (None, Some((key, from))) => format!("{path} no longer sets key, and inherits {key} from {from}"),
             (None, None) => format!("{path} no longer sets key; its new files are not encrypted"),
         })?;
+        describe_other_keys(client, &path).await.iter().try_for_each(|line| out.line(line))?;
         out.flush()
     })
     .await

@@ -2,5 +2,6 @@
 
 pub(crate) mod address_source;
 pub(crate) mod args;
+pub(crate) mod directory_keys;
 pub(crate) mod remote;
 pub(crate) mod session;

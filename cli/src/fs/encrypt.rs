@@ -1,6 +1,6 @@
 //! `ashlar fs encrypt`: encrypts existing files, or moves them to another key.
 
-use client::{Admin, Client, Config, Kind, OldCopies, is_in_snapshot};
+use client::{Admin, Client, Config, Kind, OldCopies, ReencryptionKey, is_in_snapshot};
 use types::ByteSize;
 
 use crate::base::accounts;
@@ -8,6 +8,7 @@ use crate::base::exit::CliError;
 use crate::base::failures::FailureTracker;
 use crate::base::output::{CommandOutput, count};
 use crate::base::progress::ProgressDisplay;
+use crate::cluster::directory_keys::describe_other_keys;
 use crate::cluster::remote::{self, RemotePath, ResolvedPath};
 
 #[derive(Debug, clap::Args)]
@@ -25,6 +26,23 @@ pub(crate) struct EncryptArgs {
     /// Use this key instead of the key of each file's directory
     #[arg(long, value_name = "NAME")]
     key: Option<String>,
+    /// Keep the key of each encrypted file, and only use its active version
+    #[arg(long, conflicts_with = "key")]
+    keep_keys: bool,
+    /// Give files the key of their directory even if another one was chosen for them
+    #[arg(long, conflicts_with_all = ["key", "keep_keys"])]
+    replace_keys: bool,
+}
+
+impl EncryptArgs {
+    fn key(&self) -> ReencryptionKey<'_> {
+        match &self.key {
+            Some(name) => ReencryptionKey::Named(name),
+            None if self.keep_keys => ReencryptionKey::Own,
+            None if self.replace_keys => ReencryptionKey::DirectoryReplacingChosen,
+            None => ReencryptionKey::Directory,
+        }
+    }
 }
 
 pub(crate) async fn run(client: &Client, config: &Config, args: EncryptArgs) -> Result<(), CliError> {
@@ -40,6 +58,9 @@ pub(crate) async fn run(client: &Client, config: &Config, args: EncryptArgs) -> 
     };
     let result = encryptor.encrypt_all(&roots, &args).await;
     encryptor.progress.end(result.is_ok());
+    for root in roots.iter().filter(|root| result.is_ok() && args.recursive && root.attributes.is_directory()) {
+        encryptor.notes.extend(describe_other_keys(client, &root.path).await);
+    }
     let mut out = CommandOutput::stdout();
     encryptor.notes.iter().try_for_each(|note| out.line(note))?;
     out.flush()?;
@@ -62,7 +83,7 @@ impl TreeEncryptor {
                 Kind::Directory if !args.recursive => {
                     self.refuse(root, "is a directory; -R encrypts every file below it")?
                 }
-                Kind::Directory | Kind::File => self.encrypt(root, args.key.as_deref()).await?,
+                Kind::Directory | Kind::File => self.encrypt(root, args.key()).await?,
                 _ => self.refuse(root, "is not a regular file")?,
             }
         }
@@ -73,25 +94,30 @@ impl TreeEncryptor {
         self.failures.add(CliError::Failed(format!("{}: {reason}", root.path)))
     }
 
-    async fn encrypt(&mut self, root: &ResolvedPath, key: Option<&str>) -> Result<(), CliError> {
+    async fn encrypt(&mut self, root: &ResolvedPath, key: ReencryptionKey<'_>) -> Result<(), CliError> {
         let path = &root.path;
         let interrupted = |error: client::Error| {
             CliError::Failed(format!("{}; a repeated command rewrites only what is left", error.about(path)))
         };
-        let mut work = self.admin.reencrypt(root.place(), key).await.map_err(|error| error.about(path))?;
+        let mut work = self.admin.reencrypt_with(root.place(), key).await.map_err(|error| error.about(path))?;
         let mut keyless_files = 0;
+        let mut rekeyed_files = 0;
         let mut has_keys = false;
         while let Some(report) = work.next().await.map_err(interrupted)? {
             self.progress.bytes(usize::try_from(report.rewritten_bytes).unwrap_or(usize::MAX));
             (0..report.changed_files).for_each(|_| self.progress.file_done());
             (0..report.current_files).for_each(|_| self.progress.up_to_date());
             keyless_files += report.keyless_files;
+            rekeyed_files += report.rekeyed_files;
             has_keys |= report.changed_files > 0 || report.current_files > 0 || !report.skipped.is_empty();
             for file in report.skipped {
                 let path = String::from_utf8_lossy(&file.path);
                 self.failures.add(CliError::Failed(format!("{path}: skipped: {}", file.reason)))?;
             }
             self.notes.extend(report.old_copies.iter().flat_map(describe).map(|note| format!("{path}: {note}")));
+        }
+        if rekeyed_files > 0 {
+            self.notes.push(format!("{path}: {} another key", count(rekeyed_files, "file got", "files got")));
         }
         if keyless_files > 0 && !has_keys {
             return self.refuse(root, "no key applies; use --key, or `ashlar admin policy set key NAME --path DIR`");

@@ -47,6 +47,7 @@ impl Client {
                 block_size: new.block_size.map_or(0, ByteSize::get),
                 storage_class: self.wire_class(),
                 encryption_key: self.wire_key(),
+                is_key_chosen: None,
             }),
             exclusive: new.exclusive,
         });

@@ -28,6 +28,10 @@ pub struct InodeStatus {
     pub storage_class: Option<String>,
     /// The encryption key of new content of a file, or the key that a directory itself sets for new files.
     pub encryption_key: Option<String>,
+    /// Whether that key was chosen for the file instead of inherited. Files from before cluster level 5 count as inheriting.
+    pub is_key_chosen: bool,
+    /// The number of changes of the content, which the cluster reports for encrypted files.
+    pub(crate) changes: Option<u64>,
     /// Whether the file is an object with a customer key, whose content only an S3 request with that key can read.
     pub has_customer_key: bool,
     pub(crate) object: ObjectState,
@@ -46,6 +50,8 @@ impl InodeStatus {
             allows_snapshots: wire.allows_snapshots,
             storage_class,
             encryption_key,
+            is_key_chosen: wire.is_key_chosen,
+            changes: wire.changes,
             has_customer_key: wire.has_customer_key,
             object,
             limits: DirectoryLimits::from_wire(&wire),

@@ -203,7 +203,8 @@ impl TransferPlan<'_> {
         let Some(name) = key.as_ref().map(|key| key.name.as_str()).or(default_key) else {
             return copier.create(original, place).await;
         };
-        let target = &copier.target.with_encryption_key(name).await?;
+        let is_chosen = key.is_some() && original.is_key_chosen;
+        let target = &copier.target.with_encryption_key(name).await?.recording_key_choice(is_chosen);
         match (ContentCopier { target, ..copier }.create(original, place.clone()).await, &key) {
             (Err(error), Some(key)) if is_denial(&error) && self.may_inherit(place.0, key).await? => {
                 copier.create(original, place).await

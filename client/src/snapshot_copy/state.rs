@@ -54,6 +54,8 @@ impl InodeState {
             limits,
             allows_snapshots: _,
             encryption_key: _,
+            is_key_chosen: _,
+            changes: _,
             has_customer_key: _,
         } = status;
         let DirectoryLimits { quota, ttl } = *limits;

@@ -248,6 +248,8 @@ impl<'a> Transfer<'a> {
             allows_snapshots: false,
             storage_class,
             encryption_key: None,
+            is_key_chosen: false,
+            changes: None,
             has_customer_key: original.has_customer_key,
             object: ObjectState::default(),
             limits: DirectoryLimits::default(),

@@ -46,11 +46,12 @@ impl v1::admin_server::Admin for AdminService {
         request: Request<v1::ReencryptRequest>,
     ) -> Result<Response<Self::ReencryptStream>, Status> {
         let from = RpcPeer::source_of(&request);
-        let v1::ReencryptRequest { base, path, encryption_key, by } = request.into_inner();
+        let rule = request.get_ref().rule();
+        let v1::ReencryptRequest { base, path, encryption_key, by, .. } = request.into_inner();
         let by = super::jobs::operator_name(by)?;
         let place = PathRef { base: InodeId::new(base), path };
         let subject = super::reencryption::audit_subject(&place, encryption_key.as_deref());
-        let result = super::reencryption::start(&self.0, place, encryption_key).await;
+        let result = super::reencryption::start(&self.0, place, encryption_key, rule).await;
         self.0.audit_operator(from, by, "Reencrypt", subject, result).await.map(Response::new)
     }
 

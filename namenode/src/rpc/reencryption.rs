@@ -6,6 +6,7 @@
 //! 3. A file counts as done only when the state shows that all its content is under the key.
 
 mod group;
+mod key_rule;
 mod report;
 
 use std::sync::Arc;
@@ -26,6 +27,7 @@ use super::ServiceContext;
 use super::jobs::NOT_FINALIZED;
 use super::streaming::{QUEUE_CAPACITY, query_status};
 use group::FileGroup;
+use key_rule::KeyRule;
 use report::{ProgressReporter, check_may_continue};
 
 /// The number of files from which a group is complete.
@@ -43,11 +45,12 @@ pub(super) fn audit_subject(place: &PathRef, key_name: Option<&str>) -> String {
     format!("{base}{:.4096}: {key:.limit$}", String::from_utf8_lossy(&place.path), limit = named_key::MAX_NAME)
 }
 
-/// Starts the work. Without `key_name`, each file gets the key of its directory.
+/// Starts the work. Without `key_name`, `rule` decides between the key of each file and that of its directory.
 pub(super) async fn start(
     service: &Arc<ServiceContext>,
     place: PathRef,
     key_name: Option<String>,
+    rule: v1::FileKeyRule,
 ) -> Result<ReencryptBatches, Status> {
     if service.state.progress.level.get() < named_key::SINCE {
         return Err(Status::failed_precondition(NOT_FINALIZED));
@@ -59,7 +62,7 @@ pub(super) async fn start(
     let (batches, stream) = mpsc::channel(QUEUE_CAPACITY);
     let service = service.clone();
     service.lifetime.tasks.clone().spawn_blocking(move || {
-        if let Err(status) = run(&service, walk, key, ProgressReporter::new(&service, &batches)) {
+        if let Err(status) = run(&service, walk, KeyRule::new(key, rule), ProgressReporter::new(&service, &batches)) {
             info!(reason = status.message(), "encryption of existing files aborted");
             // The client may have disconnected.
             let _ = batches.try_send(Err(status));
@@ -85,7 +88,7 @@ fn prepare(
 fn run(
     service: &ServiceContext,
     mut walk: FileWalk,
-    key: Option<KeyId>,
+    rule: KeyRule,
     mut reporter: ProgressReporter<'_>,
 ) -> Result<(), Status> {
     let mut files = Vec::new();
@@ -93,7 +96,7 @@ fn run(
         files.extend(walk.step(&service.state.store.state().snapshot_for_scan()).map_err(query_status)?);
         reporter.poll()?;
         if files.len() >= GROUP_SIZE || walk.is_done() {
-            FileGroup::new(service, key, std::mem::take(&mut files)).encrypt(&mut reporter)?;
+            FileGroup::new(service, rule, std::mem::take(&mut files)).encrypt(&mut reporter)?;
         }
     }
     reporter.finish(walk.top())

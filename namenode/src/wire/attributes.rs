@@ -54,6 +54,8 @@ pub(crate) fn attributes(row: &row::Attributes, catalog: &NameCatalog) -> v1::At
         storage_class: catalog.class(row.class),
         encryption_key: catalog.key(row.key),
         has_customer_key: row.has_customer_key,
+        changes: row.encrypted.map(|state| state.changes),
+        is_key_chosen: row.encrypted.is_some_and(|state| state.is_key_chosen),
         object: row.object.as_deref().map(|state| Box::new(object_state(state))),
     }
 }

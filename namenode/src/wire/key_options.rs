@@ -25,7 +25,8 @@ pub(crate) fn key_options(kind: &Kind, is_supported: bool) -> Result<KeyOptions,
         Kind::Create(create) => create.meant_for.clone().map(file_target).transpose()?,
         _ => None,
     };
-    Ok(KeyOptions { is_supported, name: chosen_key(kind).map(str::to_owned), target })
+    let is_chosen = requested_layout(kind).and_then(|layout| layout.is_key_chosen);
+    Ok(KeyOptions { is_supported, name: chosen_key(kind).map(str::to_owned), is_chosen, target })
 }
 
 pub(crate) fn file_target(wire: v1::IntendedPath) -> Result<FileTarget, WireError> {

@@ -57,6 +57,7 @@ impl Operation for CreateUpload {
             properties: self.properties.clone(),
             class: self.class,
             cipher: txn.cipher.get(),
+            is_key_chosen: txn.cipher.is_chosen,
         };
         txn.put(key::upload(bucket_row.inode, name, id), &row);
         Ok(Reply::Upload { id, initiated })

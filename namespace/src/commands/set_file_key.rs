@@ -1,9 +1,9 @@
 use encryption::Cipher;
 use minicbor::{Decode, Encode};
-use types::Timestamp;
+use types::{ClusterLevel, Timestamp};
 
 use crate::commands::operation::Operation;
-use crate::model::named_key::NamedKeyRow;
+use crate::model::named_key::{LIFECYCLE_SINCE, NamedKeyRow};
 use crate::model::{
     Attribute, AuditedOperation, ContentRevision, Error, FileData, InlineContent, Outcome, PathRef, Reply, StoredValue,
     StreamPosition, StreamSection,
@@ -29,9 +29,16 @@ pub struct SetFileKey {
     pub content: Vec<u8>,
     #[n(4)]
     pub properties: Vec<Attribute>,
+    /// Present, and `true`, if the key is chosen for the file instead of inherited. Needs level 5.
+    #[n(5)]
+    pub is_chosen: Option<bool>,
 }
 
 impl Operation for SetFileKey {
+    fn since_fields(&self) -> ClusterLevel {
+        self.is_chosen.map_or(ClusterLevel::FIRST, |_| LIFECYCLE_SINCE)
+    }
+
     fn audit(&self) -> AuditedOperation {
         AuditedOperation::internal("SetFileKey").on(self.revision.inode)
     }
@@ -50,6 +57,7 @@ impl Operation for SetFileKey {
             return Err(Error::SourceChanged { place }.into());
         }
         file.key = Some(self.cipher.key);
+        file.is_key_chosen = self.is_chosen;
         let start_of = |section| StreamPosition::start_of(section, Some(self.cipher));
         if let FileData::Inline { next_block, .. } = file.data {
             let content = InlineContent::new(self.content.clone(), start_of(StreamSection::Content));

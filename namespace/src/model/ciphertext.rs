@@ -25,6 +25,9 @@ pub enum RequestEncryption {
     /// The byte strings are replaced by zeros, because their key was not known. The request cannot change the state.
     #[n(1)]
     Withheld,
+    /// Like `Cipher`, and new files and uploads record that their writer has chosen the key. Needs level 5.
+    #[n(2)]
+    Chosen(#[n(0)] Cipher),
 }
 
 impl From<Cipher> for RequestEncryption {

@@ -126,6 +126,17 @@ pub struct Attributes {
     /// Whether the S3 gateway has encrypted the content with a customer key. Stored replies omit it.
     #[cbor(skip)]
     pub has_customer_key: bool,
+    /// Only queries set it, and only for a file with a key.
+    #[cbor(skip)]
+    pub encrypted: Option<EncryptedFileState>,
+}
+
+/// The facts about an encrypted file that a transfer needs, and must get even if the key is unusable.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct EncryptedFileState {
+    /// The number of changes of the content.
+    pub changes: u64,
+    pub is_key_chosen: bool,
 }
 
 /// The kinds of access control lists that an inode has.
@@ -308,6 +319,9 @@ pub(crate) struct FileBody {
     /// The `ctime` that the last change of the content has set, or `None` if there was none since the creation or level 5.
     #[n(13)]
     pub(crate) changed_at: Option<Timestamp>,
+    /// Present, and `true`, if `key` was chosen for this file instead of inherited. Needs level 5.
+    #[n(14)]
+    pub(crate) is_key_chosen: Option<bool>,
 }
 
 impl FileBody {
@@ -419,6 +433,7 @@ impl InodeRow {
             spread: None,
             class: None,
             object: None,
+            encrypted: None,
             key: None,
             has_customer_key: self.has_customer_key(),
             policy: directory.and_then(|row| row.policy),

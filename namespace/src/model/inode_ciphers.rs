@@ -3,7 +3,7 @@
 use encryption::{Cipher, KeyId};
 
 use crate::model::ciphertext::is_encrypted_xattr;
-use crate::model::inode::{FileBody, FileData, InodeBody, InodeRow};
+use crate::model::inode::{EncryptedFileState, FileBody, FileData, InodeBody, InodeRow};
 
 impl InodeRow {
     /// Returns the key for new content, or `None` for a plaintext file or another kind of inode.
@@ -12,6 +12,11 @@ impl InodeRow {
             InodeBody::File(file) => file.key,
             InodeBody::Directory | InodeBody::Symlink(_) | InodeBody::Special(_) => None,
         }
+    }
+
+    pub(crate) fn encrypted_state(&self) -> Option<EncryptedFileState> {
+        let InodeBody::File(file) = &self.body else { return None };
+        file.key.map(|_| EncryptedFileState { changes: file.changes, is_key_chosen: file.is_key_chosen.is_some() })
     }
 
     /// Returns the ciphers of the inline content and of the object properties.

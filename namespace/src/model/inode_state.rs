@@ -32,6 +32,7 @@ fn of_file(file: &FileBody) -> impl PartialEq + '_ {
         class,
         rewrites,
         key,
+        is_key_chosen,
         writing: _,
         holes: _,
         changed_at: _,
@@ -40,7 +41,7 @@ fn of_file(file: &FileBody) -> impl PartialEq + '_ {
         FileData::Inline { content, segments, next_block: _ } => Some((content, segments)),
         FileData::Blocks { next_block: _, extents: _ } => None,
     };
-    (mtime, ctime, length, replication, block_size, inline, changes, spread, class, rewrites, key)
+    (mtime, ctime, length, replication, block_size, inline, changes, spread, class, rewrites, (key, is_key_chosen))
 }
 
 /// Returns the part of a directory's row that counts. Its place is compared by the entries, and the rest is derived.

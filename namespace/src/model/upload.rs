@@ -131,6 +131,9 @@ pub(crate) struct UploadRow {
     /// The cipher of the properties. Its key is that of the parts and the object. Needs level 4.
     #[n(5)]
     pub(crate) cipher: Option<Cipher>,
+    /// Present, and `true`, if that key was chosen for the upload. Needs level 5.
+    #[n(6)]
+    pub(crate) is_key_chosen: Option<bool>,
 }
 
 /// An uploaded part. Its extents are stored under its inode number.

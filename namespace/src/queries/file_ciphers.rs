@@ -53,6 +53,7 @@ impl VersionedKey {
 pub struct FileCiphers {
     /// The key for new content.
     pub key: Option<KeyId>,
+    pub is_key_chosen: bool,
     pub versions: BTreeSet<VersionedKey>,
     pub has_plaintext: bool,
     pub is_open_for_writing: bool,
@@ -72,6 +73,7 @@ impl FileCiphers {
         let InodeBody::File(file) = &row.body else { return Ok(None) };
         let mut ciphers = Self {
             key: file.key,
+            is_key_chosen: file.is_key_chosen.is_some(),
             versions: row.inline_ciphers().map(VersionedKey::from).collect(),
             has_plaintext: row.has_inline_plaintext(),
             is_open_for_writing: open_for_writing::writing_session(view, row)?.is_some(),

@@ -342,5 +342,5 @@ pub(crate) fn find(view: &dyn View, caller: AccessContext<'_>, place: &PathRef) 
 pub(crate) fn attributes(view: &dyn View, row: &InodeRow) -> Result<Attributes, ViewError> {
     let directory = view.directory_of(row)?;
     let object = inode_state::object_state(row, directory.as_ref());
-    Ok(Attributes { object, ..row.attributes(directory.as_ref()) })
+    Ok(Attributes { object, encrypted: row.encrypted_state(), ..row.attributes(directory.as_ref()) })
 }

@@ -31,7 +31,7 @@ pub(super) fn encrypt(
         let (key, file) = match select(view, change, delegation)? {
             KeySelection::Plaintext => continue,
             KeySelection::Unresolved => (None, None),
-            KeySelection::Key { key, file } => (Some(NamedKeyRow::load(view, key)?), file),
+            KeySelection::Key { key, file, .. } => (Some(NamedKeyRow::load(view, key)?), file),
         };
         let Some(key) = key.filter(|key| key.state != NamedKeyState::Destroyed) else {
             change.encryption = Some(payload::withhold(payload::of_deferred(&mut change.command)));

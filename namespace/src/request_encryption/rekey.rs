@@ -4,6 +4,7 @@ use encryption::{Cipher, KeyId, Salt, SecretSource};
 use types::InodeId;
 
 use super::payload;
+use super::selection::records_choices;
 use crate::command::{Command, SetFileKey};
 use crate::model::ciphertext::is_encrypted_xattr;
 use crate::model::{Attribute, ContentRevision, InodeBody, PathRef, QueryError, StreamSection, View};
@@ -11,13 +12,15 @@ use crate::rules::access::AccessContext;
 use crate::rules::key_access::{self, Decryptor};
 use crate::rules::{resolve, xattr};
 
-/// Returns the command that gives a file a key, and encrypts its inline content and properties under the active version.
-/// Returns `None` if they are so already. It checks no permissions, and `salt` must be random.
+/// Returns the command that gives a file a chosen or inherited key, and encrypts its inline content and properties under
+/// the active version. Returns `None` if they are so already.
+///
+/// It checks no permissions, and `salt` must be random.
 pub fn set_file_key(
     view: &dyn View,
     secrets: &dyn SecretSource,
     inode: InodeId,
-    key: KeyId,
+    (key, is_chosen): (KeyId, bool),
     salt: Salt,
 ) -> Result<Option<Command>, QueryError> {
     let system = AccessContext::SYSTEM.with_secrets(secrets);
@@ -43,5 +46,6 @@ pub fn set_file_key(
     byte_strings.extend(properties.iter_mut().map(|property| (StreamSection::Properties, &mut property.value)));
     let cipher = payload::encrypt(byte_strings, system, &key, salt)?;
     let revision = ContentRevision { inode, changes: file.changes };
-    Ok(Some(SetFileKey { revision, ctime: file.ctime, cipher, content, properties }.into()))
+    let is_chosen = (is_chosen && records_choices(view)?).then_some(true);
+    Ok(Some(SetFileKey { revision, ctime: file.ctime, cipher, content, properties, is_chosen }.into()))
 }

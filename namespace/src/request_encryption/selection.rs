@@ -1,15 +1,22 @@
-//! Finds the key of the file that a command creates or changes.
+//! Finds the key of the file that a command creates or changes. A new file gets the first of these that exists:
+//!
+//! 1. The key that the request names.
+//! 2. For a copy of an object onto itself, its key, if that was chosen.
+//! 3. The key of the directory.
+//! 4. For such a copy, its present key.
 
 use encryption::KeyId;
 use types::InodeId;
 
 use crate::command::{
     AddBlock, Append, CheckpointJournal, CloneRange, Command, Concat, Create, Delegate, Grow, OpenHandle, OpenJournal,
-    Publish, Punch, PutBlocks, PutInline, TakeLease, Truncate, WriteExtents,
+    Publish, Punch, PutBlocks, PutInline, SourceObjectRef, TakeLease, Truncate, WriteExtents,
 };
 use crate::model::ciphertext::is_encrypted_xattr;
+use crate::model::named_key::LIFECYCLE_SINCE;
 use crate::model::{
     InodeBody, InodeRow, IntendedPath, Outcome, PathRef, PublishedContent, QueryError, Rows, UploadName, View,
+    ViewError,
 };
 use crate::rules::access::AccessContext;
 use crate::rules::home::InodeLocation;
@@ -22,6 +29,8 @@ pub struct KeyOptions {
     pub is_supported: bool,
     /// The key that the client has chosen for a new file, an upload or preallocated blocks.
     pub name: Option<String>,
+    /// Whether the original of a transferred file had a chosen key. Otherwise `name` is a choice unless the directory has that key.
+    pub is_chosen: Option<bool>,
     /// The destination of a file that is created without a name.
     pub target: Option<FileTarget>,
 }
@@ -42,17 +51,35 @@ pub(super) enum KeySelection {
         key: KeyId,
         /// The file, if it exists.
         file: Option<Box<InodeRow>>,
+        /// Whether a new file or upload records the key as chosen.
+        is_chosen: bool,
     },
 }
 
 impl KeySelection {
     pub(super) fn of_key(key: Option<KeyId>) -> Self {
-        key.map_or(Self::Plaintext, |key| Self::Key { key, file: None })
+        key.map_or(Self::Plaintext, |key| Self::Key { key, file: None, is_chosen: false })
     }
 
     fn of_row(row: InodeRow) -> Self {
-        row.encryption_key().map_or(Self::Plaintext, |key| Self::Key { key, file: Some(Box::new(row)) })
+        row.encryption_key().map_or(Self::Plaintext, |key| Self::Key {
+            key,
+            file: Some(Box::new(row)),
+            is_chosen: false,
+        })
     }
+
+    const fn key(&self) -> Option<KeyId> {
+        match self {
+            Self::Key { key, .. } => Some(*key),
+            Self::Plaintext | Self::Unresolved => None,
+        }
+    }
+}
+
+/// Returns whether the cluster level lets rows record that a key was chosen.
+pub(super) fn records_choices(view: &dyn View) -> Result<bool, ViewError> {
+    Ok(view.system()?.is_some_and(|system| system.level >= LIFECYCLE_SINCE))
 }
 
 pub(super) fn select(
@@ -61,7 +88,7 @@ pub(super) fn select(
     command: &Command,
     options: &KeyOptions,
 ) -> Outcome<KeySelection> {
-    let selector = KeySelector { view, caller, name: options.name.as_deref() };
+    let selector = KeySelector { view, caller, name: options.name.as_deref(), is_chosen: options.is_chosen };
     match command {
         Command::Create(Create { destination: Some(destination), .. })
         | Command::PutInline(PutInline { destination, .. })
@@ -69,9 +96,7 @@ pub(super) fn select(
             selector.new_file_at(&destination.place, destination.parents)
         }
         // The command does not resolve the target. If the caller cannot reach it, the blocks are written all the same.
-        Command::Create(_) => {
-            selector.unnamed(options.target.as_ref(), AccessContext::SYSTEM).map(KeySelection::of_key)
-        }
+        Command::Create(_) => selector.unnamed(options.target.as_ref(), AccessContext::SYSTEM),
         // A new block reveals nothing, and only a file with the same key accepts it.
         Command::AllocateBlocks(_) => {
             let key = selector.name.map(|name| key_access::find(view, name)).transpose()?;
@@ -96,6 +121,11 @@ pub(super) fn select(
         }
         Command::OpenHandle(open) => selector.handle(open),
         Command::Publish(Publish { publication }) => match &publication.content {
+            PublishedContent::Copied { source, .. }
+                if source.bucket == publication.bucket && source.key == publication.key =>
+            {
+                selector.rewritten_object(source)
+            }
             PublishedContent::Inline { .. } | PublishedContent::Copied { .. } => {
                 selector.object(&publication.bucket, &publication.key)
             }
@@ -117,7 +147,7 @@ pub fn new_file_key(
     target: &FileTarget,
     name: Option<&str>,
 ) -> Result<Option<String>, QueryError> {
-    let key = KeySelector { view, caller, name }.unnamed(Some(target), caller)?;
+    let key = KeySelector { view, caller, name, is_chosen: None }.unnamed(Some(target), caller)?.key();
     key.map(|key| Ok(key_access::usable(view, caller, key)?.name)).transpose()
 }
 
@@ -143,20 +173,22 @@ struct KeySelector<'a> {
     view: &'a dyn View,
     caller: AccessContext<'a>,
     name: Option<&'a str>,
+    is_chosen: Option<bool>,
 }
 
 impl KeySelector<'_> {
     /// Returns the key that the client has chosen, or else that of the directory.
-    fn choose(&self, directory: Option<InodeId>) -> Outcome<Option<KeyId>> {
+    fn choose(&self, directory: Option<InodeId>) -> Outcome<KeySelection> {
         let inherited = directory.map(|directory| file_keys::nearest(self.view, directory)).transpose()?;
         let inherited = inherited.flatten().map(|(key, _)| key);
-        let Some(name) = self.name else { return Ok(inherited) };
+        let Some(name) = self.name else { return Ok(KeySelection::of_key(inherited)) };
         let chosen = key_access::find(self.view, name)?;
         key_access::check_enabled(&chosen)?;
-        if Some(chosen.id) != inherited {
+        let differs = Some(chosen.id) != inherited;
+        if differs {
             key_access::check_may_choose(self.caller, &chosen)?;
         }
-        Ok(Some(chosen.id))
+        Ok(KeySelection::Key { key: chosen.id, file: None, is_chosen: self.is_chosen.unwrap_or(differs) })
     }
 
     fn new_file_at(&self, place: &PathRef, creates_parents: bool) -> Outcome<KeySelection> {
@@ -169,12 +201,12 @@ impl KeySelector<'_> {
         if self.view.entry(slot.directory, &slot.name)?.is_some_and(|row| row.body == InodeBody::Directory) {
             return Ok(KeySelection::Unresolved);
         }
-        self.choose(Some(slot.directory)).map(KeySelection::of_key)
+        self.choose(Some(slot.directory))
     }
 
     fn new_file_with_parents(&self, path: &IntendedPath) -> Outcome<KeySelection> {
         match unless_refused(directory_policy::deepest_existing_directory(self.view, self.caller, path))? {
-            Some(directory) => self.choose(Some(directory)).map(KeySelection::of_key),
+            Some(directory) => self.choose(Some(directory)),
             None => Ok(KeySelection::Unresolved),
         }
     }
@@ -183,8 +215,26 @@ impl KeySelector<'_> {
         self.new_file_with_parents(&IntendedPath::Key { bucket: bucket.to_owned(), key: key.to_vec() })
     }
 
+    /// Returns the key of an object that is copied onto itself. Keeping a key needs no right to choose it, and `apply` refuses
+    /// a source that is not this object.
+    fn rewritten_object(&self, source: &SourceObjectRef) -> Outcome<KeySelection> {
+        let original = InodeLocation::find(self.view, source.inode)?;
+        let state = original.and_then(|(_, row)| row.encryption_key().zip(row.encrypted_state()));
+        let Some((key, state)) = state else { return self.object(&source.bucket, &source.key) };
+        let inherited = Self { name: None, ..*self }.object(&source.bucket, &source.key)?.key();
+        let keeps_key = match self.name {
+            Some(name) => key_access::find(self.view, name)?.id == key,
+            None => state.is_key_chosen || inherited.is_none(),
+        };
+        if !keeps_key {
+            return self.object(&source.bucket, &source.key);
+        }
+        let is_chosen = state.is_key_chosen || inherited.is_some_and(|inherited| inherited != key);
+        Ok(KeySelection::Key { key, file: None, is_chosen })
+    }
+
     /// Returns the key of a file that gets its name later. Its path is resolved with the permissions of `searcher`.
-    fn unnamed(&self, target: Option<&FileTarget>, searcher: AccessContext<'_>) -> Outcome<Option<KeyId>> {
+    fn unnamed(&self, target: Option<&FileTarget>, searcher: AccessContext<'_>) -> Outcome<KeySelection> {
         match target {
             Some(FileTarget::Part(upload)) => self.key_of_upload(upload),
             Some(FileTarget::Path(path)) => {
@@ -194,13 +244,18 @@ impl KeySelector<'_> {
         }
     }
 
-    fn key_of_upload(&self, name: &UploadName) -> Outcome<Option<KeyId>> {
+    fn key_of_upload(&self, name: &UploadName) -> Outcome<KeySelection> {
         let (_, _, upload) = upload::find(self.view, self.caller, name)?;
-        Ok(upload.cipher.map(|cipher| cipher.key))
+        let is_chosen = upload.is_key_chosen.is_some();
+        Ok(upload.cipher.map_or(KeySelection::Plaintext, |cipher| KeySelection::Key {
+            key: cipher.key,
+            file: None,
+            is_chosen,
+        }))
     }
 
     fn upload(&self, name: &UploadName) -> Outcome<KeySelection> {
-        Ok(unless_refused(self.key_of_upload(name))?.map_or(KeySelection::Unresolved, KeySelection::of_key))
+        Ok(unless_refused(self.key_of_upload(name))?.unwrap_or(KeySelection::Unresolved))
     }
 
     /// The holder of a lease needs no permissions, and its file need not be in the tree.

@@ -12,15 +12,19 @@ pub(crate) struct RequestCipher {
     next_block: Option<Cipher>,
     /// Whether the leader could not determine the key.
     pub(crate) is_withheld: bool,
+    /// Present, and `true`, if the writer has chosen the key. Rows store it in this form.
+    pub(crate) is_chosen: Option<bool>,
 }
 
 impl RequestCipher {
     pub(crate) const fn new(encryption: Option<RequestEncryption>) -> Self {
         let cipher = match encryption {
-            Some(RequestEncryption::Cipher(cipher)) => Some(cipher),
+            Some(RequestEncryption::Cipher(cipher) | RequestEncryption::Chosen(cipher)) => Some(cipher),
             Some(RequestEncryption::Withheld) | None => None,
         };
-        Self { cipher, next_block: cipher, is_withheld: matches!(encryption, Some(RequestEncryption::Withheld)) }
+        let is_withheld = matches!(encryption, Some(RequestEncryption::Withheld));
+        let is_chosen = if matches!(encryption, Some(RequestEncryption::Chosen(_))) { Some(true) } else { None };
+        Self { cipher, next_block: cipher, is_withheld, is_chosen }
     }
 
     pub(crate) const fn get(&self) -> Option<Cipher> {

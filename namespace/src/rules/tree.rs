@@ -437,6 +437,7 @@ pub(crate) fn new_file(txn: &mut Transaction<'_>, spec: NewFileSpec) -> Outcome<
         rewrites: None,
         key: txn.cipher.key(),
         changed_at: None,
+        is_key_chosen: txn.cipher.is_chosen,
     };
     let ownership = txn.caller.ownership(spec.ownership);
     Ok(InodeRow::new(txn.next_inode(), ownership, txn.now, InodeBody::File(file)))

@@ -97,8 +97,14 @@ impl EncryptingLeader {
 
     fn rekey_command(&mut self, path: &str, key: KeyId) -> Option<Command> {
         let inode = self.stat(path).inode;
-        request_encryption::set_file_key(&self.cluster.state, &self.secrets, inode, key, next_salt(&mut self.salts))
-            .expect("prepared")
+        request_encryption::set_file_key(
+            &self.cluster.state,
+            &self.secrets,
+            inode,
+            (key, false),
+            next_salt(&mut self.salts),
+        )
+        .expect("prepared")
     }
 
     fn caller(&self) -> AccessContext<'_> {

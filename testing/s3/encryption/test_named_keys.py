@@ -171,6 +171,22 @@ def test_copy_onto_itself_changes_encryption(cluster, s3):
         assert read(s3, **plain) == body and (stored_key(cluster, name), stored_key(cluster, plain)) == ("two", None)
 
 
+@pytest.mark.parametrize("default", [None, "s3"])
+def test_change_of_metadata_keeps_a_chosen_key(cluster, s3, default):
+    owner = cluster.new_user(4250 + bool(default))
+    name, body = new_object(owner), os.urandom(BLOCK)
+    if default:
+        set_default(owner, name["Bucket"], "AES256")
+    # The owner may not choose this key.
+    upload = start_upload(s3, name, **kms("two"))
+    s3.complete_multipart_upload(**upload, MultipartUpload=listed(s3.upload_part(**upload, PartNumber=1, Body=body)))
+    for content_type in "text/csv", "text/plain":
+        copy = owner.copy_object(**name, CopySource=name, MetadataDirective="REPLACE", ContentType=content_type)
+        got = owner.get_object(**name)
+        check_reports(kms("two"), copy, got)
+        assert (got["Body"].read(), got["ContentType"], stored_key(cluster, name)) == (body, content_type, "two")
+
+
 def test_upload_keeps_its_key(s3):
     name, body = new_object(s3), os.urandom(PART)
     s3.put_object(**name, Body=body, **kms("one"))

@@ -54,7 +54,8 @@ pub(crate) async fn object(caller: &S3Caller, reader: &S3Caller, input: CopyObje
     refuse_redirect(input.website_redirect_location.as_deref())?;
     let requested_encryption = encryption_of!(input)?;
     let is_replace = replaces_metadata(input.metadata_directive.as_ref())?;
-    let requests_change = is_replace || input.storage_class.is_some() || requested_encryption.is_explicit();
+    let names_encryption = requested_encryption.is_explicit();
+    let requests_change = is_replace || input.storage_class.is_some() || names_encryption;
     let caller = storage_class::with_class(caller, input.storage_class.as_ref().map(StorageClass::as_str)).await?;
     let (caller, encryption) = &encryption::choose(caller, (bucket, key), requested_encryption).await?;
     let lock = lock_of!(input)?;
@@ -63,9 +64,15 @@ pub(crate) async fn object(caller: &S3Caller, reader: &S3Caller, input: CopyObje
     let requested_source = requested_source!(input);
     let condition = condition::for_write(input.if_match.as_ref(), input.if_none_match.as_ref())?;
     let algorithm = input.checksum_algorithm.as_ref().map(|name| upload::algorithm(name.as_str())).transpose()?;
-    let destination = CopyDestination { caller, bucket, key, lock, encryption, algorithm };
     for _ in 0..MAX_ATTEMPTS {
         let source = requested_source.find(reader).await?;
+        let original = (source.object.found.attributes.inode, &source.object.encryption);
+        let kept = match !names_encryption && source.name.bucket == bucket && source.name.key == key {
+            true => encryption::keep(caller, encryption, original).await?,
+            false => None,
+        };
+        let (caller, encryption) = kept.as_ref().map_or((caller, encryption), |(caller, kept)| (caller, kept));
+        let destination = CopyDestination { caller, bucket, key, lock, encryption, algorithm };
         destination.check(&source, requests_change)?;
         let found = &source.object.found;
         let properties = if is_replace { properties_of!(input) } else { Properties::decode(&found.properties) };
@@ -105,9 +112,7 @@ impl CopyDestination<'_> {
     fn check(&self, source: &ResolvedSource<'_>, requests_change: bool) -> S3Result<()> {
         let name = source.name;
         let is_self_copy = name.bucket == self.bucket && name.key == self.key && name.version.is_none();
-        // A request that does not mention encryption must not decrypt an object in place.
-        let drops_key = self.encryption.key.is_none() && source.object.encryption.key.is_some();
-        if is_self_copy && !requests_change && (drops_key || !self.changes_encryption(source)) {
+        if is_self_copy && !requests_change && !self.changes_encryption(source) {
             let message = "This copy request is illegal because it is trying to copy an object to itself without changing the \
                            object's metadata, storage class, website redirect location or encryption attributes.";
             return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, message));

@@ -1,7 +1,7 @@
 //! Decides the encryption of new objects, and describes that of existing ones.
 
 use s3s::{S3Error, S3Result};
-use types::Code;
+use types::{Code, InodeId};
 
 use crate::auth::access::S3Caller;
 use crate::protocol::failure::{self, invalid, not_implemented};
@@ -41,6 +41,28 @@ pub(super) async fn choose(
     let has_bucket_key = has_bucket_key.unwrap_or(default.has_bucket_key);
     let managed = Some(ManagedEncryption { has_bucket_key, ..managed.unwrap_or(default) });
     Ok((caller, ObjectEncryption { key: Some(key), managed, customer_key: None }))
+}
+
+/// Returns what replaces the result of [`choose`] if an object is copied onto itself without encryption headers.
+///
+/// Tools do that to change metadata. The object keeps its key if that was chosen, or if it would become plaintext.
+pub(super) async fn keep(
+    caller: &S3Caller,
+    default: &ObjectEncryption,
+    (inode, original): (InodeId, &ObjectEncryption),
+) -> S3Result<Option<(S3Caller, ObjectEncryption)>> {
+    let Some(key) = original.key.as_ref().filter(|key| default.key.as_ref() != Some(key)) else { return Ok(None) };
+    if default.key.is_some() {
+        match caller.buckets().superuser().status(inode).await {
+            Ok(status) if !status.is_key_chosen => return Ok(None),
+            // The copy finds out that its source has changed.
+            Err(error) if error.code() != Code::NotFound => return Err(failure::to_s3(error)),
+            Ok(_) | Err(_) => {}
+        }
+    }
+    let mut caller = caller.clone();
+    caller.objects = caller.objects.with_encryption_key(key).await.map_err(failure::to_s3)?;
+    Ok(Some((caller, original.clone())))
 }
 
 /// Returns the encryption of an object or upload without a customer key. Other interfaces store no form.

@@ -15,6 +15,7 @@ use tokio::sync::oneshot;
 use tonic::Status;
 use types::{ByteSize, CLOSE_GRACE};
 
+use super::key_rule::KeyRule;
 use super::report::ProgressReporter;
 use crate::rpc::ServiceContext;
 use crate::rpc::streaming::{POLL_INTERVAL, query_status};
@@ -31,8 +32,7 @@ const MAX_REQUESTED_RUNS: usize = 256;
 
 pub(super) struct FileGroup<'a> {
     service: &'a ServiceContext,
-    /// The key that the operator has named.
-    key: Option<KeyId>,
+    rule: KeyRule,
     files: Vec<UnfinishedFile>,
     started: Instant,
 }
@@ -43,23 +43,34 @@ struct UnfinishedFile {
     first_recall: Option<Instant>,
     /// The reason why the current round has failed.
     failure: Option<String>,
+    /// Whether a round has found the file under another key than its target.
+    had_other_key: bool,
+}
+
+/// The key that a file must get.
+#[derive(Clone, Copy)]
+struct RewriteTarget {
+    key: VersionedKey,
+    is_chosen: bool,
+    replaces_key: bool,
+    block_size: ByteSize,
 }
 
 /// A file that needs another round.
 struct FileRound {
     state: UnfinishedFile,
-    target: VersionedKey,
-    block_size: ByteSize,
+    target: RewriteTarget,
 }
 
 enum FileVerdict {
     Removed,
     Keyless,
-    Encrypted,
+    /// The file is entirely under this key.
+    Encrypted(KeyId),
     /// The file is open for writing, but a program may have closed it already.
     Closing,
     Skipped(String),
-    Outdated(VersionedKey, ByteSize),
+    Outdated(RewriteTarget),
 }
 
 struct RequestedRun {
@@ -70,11 +81,17 @@ struct RequestedRun {
 }
 
 impl<'a> FileGroup<'a> {
-    pub(super) fn new(service: &'a ServiceContext, key: Option<KeyId>, mut files: Vec<WalkedFile>) -> Self {
+    pub(super) fn new(service: &'a ServiceContext, rule: KeyRule, mut files: Vec<WalkedFile>) -> Self {
         files.sort_by_key(|file| file.inode);
         files.dedup_by_key(|file| file.inode);
-        let files = files.into_iter().map(|file| UnfinishedFile { file, rounds: 0, first_recall: None, failure: None });
-        Self { service, key, files: files.collect(), started: Instant::now() }
+        let files = files.into_iter().map(|file| UnfinishedFile {
+            file,
+            rounds: 0,
+            first_recall: None,
+            failure: None,
+            had_other_key: false,
+        });
+        Self { service, rule, files: files.collect(), started: Instant::now() }
     }
 
     pub(super) fn encrypt(mut self, reporter: &mut ProgressReporter<'_>) -> Result<(), Status> {
@@ -102,15 +119,19 @@ impl<'a> FileGroup<'a> {
             match self.examine(&state).map_err(query_status)? {
                 FileVerdict::Removed => {}
                 FileVerdict::Keyless => progress.keyless_files += 1,
-                FileVerdict::Encrypted if state.rounds == 0 => progress.current_files += 1,
-                FileVerdict::Encrypted => progress.changed_files += 1,
+                FileVerdict::Encrypted(key) => {
+                    *if state.rounds == 0 { &mut progress.current_files } else { &mut progress.changed_files } += 1;
+                    progress.rekeyed_files += u64::from(state.had_other_key);
+                    progress.skipped.extend(self.report_kept_key(state.file, key));
+                }
                 FileVerdict::Closing => self.files.push(state),
                 FileVerdict::Skipped(reason) => {
                     progress.skipped.push(v1::SkippedFile { path: state.file.path, reason })
                 }
-                FileVerdict::Outdated(target, block_size) => {
-                    let state = UnfinishedFile { rounds: state.rounds + 1, failure: None, ..state };
-                    round.push(FileRound { state, target, block_size });
+                FileVerdict::Outdated(target) => {
+                    let had_other_key = state.had_other_key || target.replaces_key;
+                    let state = UnfinishedFile { rounds: state.rounds + 1, failure: None, had_other_key, ..state };
+                    round.push(FileRound { state, target });
                 }
             }
             reporter.poll()?;
@@ -118,19 +139,30 @@ impl<'a> FileGroup<'a> {
         Ok(round)
     }
 
+    /// Reports a file that has kept its chosen key, so that a script does not go on to destroy that key.
+    fn report_kept_key(&self, file: WalkedFile, key: KeyId) -> Option<v1::SkippedFile> {
+        let of_directory = file.directory_key.filter(|other| self.rule == KeyRule::KeepChosen && *other != key)?;
+        let [own, of_directory] = [key, of_directory].map(|key| self.service.keyring.name(key).unwrap_or_default());
+        let reason = format!(
+            "it stays under the key {own}, which was chosen for it; --keep-keys accepts that, and --replace-keys moves it to {of_directory}"
+        );
+        Some(v1::SkippedFile { path: file.path, reason })
+    }
+
     fn examine(&self, UnfinishedFile { file, rounds, failure, .. }: &UnfinishedFile) -> Result<FileVerdict, ViewError> {
         let guard = self.service.state.store.state();
         let state = guard.snapshot();
         let secrets = &*self.service.keyring;
         let Some(ciphers) = FileCiphers::load(&state, file.inode)? else { return Ok(FileVerdict::Removed) };
-        let Some(key) = self.key.or(file.directory_key).or(ciphers.key) else { return Ok(FileVerdict::Keyless) };
+        let own = ciphers.key.map(|key| (key, ciphers.is_key_chosen));
+        let Some((key, is_chosen)) = self.rule.select(own, file.directory_key) else { return Ok(FileVerdict::Keyless) };
         // A file under a disabled key must not get another one, which would make it accessible.
         let target = match (VersionedKey::usable(&state, secrets, key, None)?, ciphers.unusable_key(&state, secrets)?) {
             (Ok(target), None) => target,
             (Err(unusable), _) | (_, Some(unusable)) => return Ok(FileVerdict::Skipped(unusable.to_string())),
         };
         Ok(if ciphers.is_entirely_under(target) {
-            FileVerdict::Encrypted
+            FileVerdict::Encrypted(key)
         } else if ciphers.is_open_for_writing && self.started.elapsed() < CLOSE_GRACE {
             FileVerdict::Closing
         } else if ciphers.is_open_for_writing {
@@ -138,7 +170,13 @@ impl<'a> FileGroup<'a> {
         } else if *rounds == MAX_ROUNDS {
             FileVerdict::Skipped(failure.clone().unwrap_or_else(|| "it keeps changing".to_owned()))
         } else {
-            FileVerdict::Outdated(target, ciphers.block_size)
+            let replaces_key = ciphers.key.is_some_and(|own| own != key);
+            FileVerdict::Outdated(RewriteTarget {
+                key: target,
+                is_chosen,
+                replaces_key,
+                block_size: ciphers.block_size,
+            })
         })
     }
 
@@ -147,10 +185,16 @@ impl<'a> FileGroup<'a> {
         let service = self.service;
         let mut commands = Vec::new();
         let mut changing = Vec::new();
-        for FileRound { state, target, .. } in files {
+        for FileRound { state, target } in files {
             let guard = service.state.store.state();
             let secrets = &*service.keyring;
-            match set_file_key(&guard.snapshot(), secrets, state.file.inode, target.key, random_salt()) {
+            match set_file_key(
+                &guard.snapshot(),
+                secrets,
+                state.file.inode,
+                (target.key.key, target.is_chosen),
+                random_salt(),
+            ) {
                 Ok(None) => {}
                 Ok(Some(command)) => {
                     commands.push(command);
@@ -182,12 +226,12 @@ impl<'a> FileGroup<'a> {
     fn rewrite_blocks(&self, files: &mut [FileRound], reporter: &mut ProgressReporter<'_>) -> Result<(), Status> {
         let mut requested = VecDeque::new();
         for file in 0..files.len() {
-            let FileRound { ref state, target, block_size } = files[file];
+            let FileRound { ref state, target: RewriteTarget { key, block_size, .. } } = files[file];
             let inode = state.file.inode;
             let mut position = state.failure.is_none().then_some(0);
             while let Some(from) = position {
                 let store = &self.service.state.store;
-                let outdated = query::outdated_extents(&store.state().snapshot(), (inode, from), target, block_size);
+                let outdated = query::outdated_extents(&store.state().snapshot(), (inode, from), key, block_size);
                 let (pieces, next) = outdated.map_err(query_status)?;
                 position = next;
                 if !pieces.is_empty() {

@@ -41,7 +41,7 @@ fn half_rewritten(count: usize) -> (TestNamespace, InodeId) {
             RowWrite { key: key::extent(inode, 10 * index as u64), value: Some(codec::encode(&extent)) },
         ]);
     }
-    let command = set_file_key(&cluster.state, &secrets(&[NEW]), inode, NEW, SALT).expect("accepted");
+    let command = set_file_key(&cluster.state, &secrets(&[NEW]), inode, (NEW, false), SALT).expect("accepted");
     cluster.run(command.expect("the key changes")).expect("applied");
     (cluster, inode)
 }

@@ -117,6 +117,23 @@ fn only_choosers_select_or_clear_a_key() {
 }
 
 #[test]
+fn key_is_chosen_if_it_differs_from_the_directory_or_was_chosen_for_the_original() {
+    let mut leader = EncryptingLeader::new();
+    leader.principal.uid = 0;
+    for (name, of_original, expected) in [
+        (None, None, false),
+        (Some("red"), None, false),
+        (Some("blue"), None, true),
+        (Some("blue"), Some(false), false),
+        (Some("red"), Some(true), true),
+    ] {
+        (leader.options.name, leader.options.is_chosen) = (name.map(str::to_owned), of_original);
+        leader.run(put("/red/f", b"x")).expect("stored");
+        assert_eq!(leader.stat("/red/f").encrypted.map(|state| state.is_key_chosen), Some(expected), "{name:?}");
+    }
+}
+
+#[test]
 fn owner_does_not_leave_an_inherited_key() {
     let mut leader = EncryptingLeader::new();
     let choosers = KeyChoosers { everyone: true, ..KeyChoosers::default() };

@@ -17,7 +17,7 @@ const TIME: Timestamp = Timestamp::from_nanos(5);
 pub(crate) fn set_file_key() -> SetFileKey {
     let revision = ContentRevision { inode: InodeId::new(9), changes: 4 };
     let properties = vec![Attribute { name: b"n".to_vec(), value: b"v".to_vec() }];
-    SetFileKey { revision, ctime: TIME, cipher: CIPHER, content: b"c".to_vec(), properties }
+    SetFileKey { revision, ctime: TIME, cipher: CIPHER, content: b"c".to_vec(), properties, is_chosen: None }
 }
 
 fn encoded(value: impl minicbor::Encode<()>) -> String {
@@ -52,7 +52,15 @@ fn encrypted_rows_keep_their_bytes() {
             encoded(FileData::inline(InlineContent::new(b"c".to_vec(), stream(StreamSection::Content)), None)),
             encoded(Xattr { name: b"n".to_vec(), value: None, stream: stream(StreamSection::PartList) }),
             encoded(DirectoryPolicy { key: Some(CIPHER.key), ..DirectoryPolicy::default() }),
-            encoded(UploadRow { initiated: TIME, uid: 1, gid: 2, properties: Vec::new(), class: None, cipher }),
+            encoded(UploadRow {
+                initiated: TIME,
+                uid: 1,
+                gid: 2,
+                properties: Vec::new(),
+                class: None,
+                cipher,
+                is_key_chosen: None
+            }),
         ],
         [
             "930100020380808000f6f6f6f6f6f6f6f6f6f6CIPHER",
@@ -68,4 +76,18 @@ fn encrypted_rows_keep_their_bytes() {
 fn pinned_key_keeps_its_bytes() {
     let policy = DirectoryPolicy { key: Some(CIPHER.key), is_key_pinned: Some(true), ..DirectoryPolicy::default() };
     assert_eq!(encoded(policy), "85f6f6f602f5");
+}
+
+#[test]
+fn chosen_key_keeps_its_bytes_and_needs_level_5() {
+    let is_key_chosen = Some(true);
+    let command = Command::from(SetFileKey { is_chosen: is_key_chosen, ..set_file_key() });
+    let cipher = Some(CIPHER);
+    let upload =
+        UploadRow { initiated: TIME, uid: 1, gid: 2, properties: Vec::new(), class: None, cipher, is_key_chosen };
+    assert_eq!([command.since().get(), RequestEncryption::Chosen(CIPHER).since().get()], [5, 5]);
+    assert_eq!(
+        [encoded(RequestEncryption::Chosen(CIPHER)), encoded(command), encoded(upload)],
+        ["820281CIPHER", "821901aa8682090405CIPHER41638182416e4176f5", "8705010240f6CIPHERf5"]
+    );
 }

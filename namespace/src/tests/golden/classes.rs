@@ -104,6 +104,7 @@ fn rows_with_classes_keep_their_bytes() {
         changes: 0,
         rewrites: None,
         changed_at: None,
+        is_key_chosen: None,
         holes: None,
         spread: None,
         class: CLASS,
@@ -116,7 +117,15 @@ fn rows_with_classes_keep_their_bytes() {
         stored(&file),
         stored(&BlockRow { class: CLASS, committed_at: Some(time), ..block }),
         stored(&DirectoryPolicy { class: CLASS, ..DirectoryPolicy::default() }),
-        stored(&UploadRow { initiated: time, uid: 1, gid: 2, properties: Vec::new(), class: CLASS, cipher: None }),
+        stored(&UploadRow {
+            initiated: time,
+            uid: 1,
+            gid: 2,
+            properties: Vec::new(),
+            class: CLASS,
+            cipher: None,
+            is_key_chosen: None,
+        }),
         stored(&Error::from(StorageClassError::Unknown { name: "X".to_owned(), known: vec!["W".to_owned()] })),
     ];
     let expected = [

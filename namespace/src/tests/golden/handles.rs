@@ -35,6 +35,7 @@ fn handles_keep_their_bytes() {
         rewrites: Some(5),
         key: None,
         changed_at: None,
+        is_key_chosen: None,
     };
     let found = [
         codec::encode(&Relay { writer: Some("w".to_owned()), call: None, grant: Some((inode, 8)), conventions: None }),

@@ -36,6 +36,7 @@ fn open_files_keep_their_bytes() {
         rewrites: None,
         key: None,
         changed_at: Some(Timestamp::from_nanos(7)),
+        is_key_chosen: None,
     };
     let row = BlockRow::new(GenStamp::FIRST, BlockState::Writing, 3, Vec::new());
     let found = [

@@ -200,6 +200,7 @@ impl ReferenceModel {
             no_xattrs: object.xattrs.is_empty(),
             allows_snapshots: None,
             object: None,
+            encrypted: None,
             quota: self.quotas.get(&inode).copied().filter(|quota| *quota != Quota::default()),
             key: None,
             has_customer_key: false,
