@@ -24,6 +24,10 @@ impl Error {
         Self(Box::new(ErrorContext { operation, subject: subject.to_string(), fault }))
     }
 
+    pub(crate) fn is_unusable_key(&self) -> bool {
+        self.0.fault.is_unusable_key()
+    }
+
     pub(crate) fn into_fault(self) -> Fault {
         self.0.fault
     }

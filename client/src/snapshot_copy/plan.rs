@@ -231,7 +231,10 @@ impl<'a> TransferPlan<'a> {
         }
         let is_readable =
             !self.source_user.owns(&old.attributes) || self.source_user.mode_grants(&old.attributes, READ);
-        let can_update = self.target_user.owns(copy) && is_readable && !self.has_names_outside(copy).await?;
+        let can_update = self.target_user.owns(copy)
+            && is_readable
+            && !self.has_names_outside(copy).await?
+            && !state::has_unusable_key(self.copier.source, old).await?;
         Ok(if can_update { Treatment::Update } else { Treatment::Replace })
     }
 

@@ -129,18 +129,39 @@ pub(super) async fn differs(
     if InodeState::from_status(old, settings) != InodeState::from_status(new, settings) {
         return Ok(Some(true));
     }
-    let old = &old.attributes;
-    let new = &new.attributes;
     let compare = async {
-        if new.kind == Kind::File
-            && client.content_changes(old.inode).await? != client.content_changes(new.inode).await?
-        {
+        if new.attributes.kind == Kind::File && changes(client, old).await? != changes(client, new).await? {
             return Ok(true);
         }
-        Ok::<_, Error>(read_xattrs(client, old).await? != read_xattrs(client, new).await?)
+        let new_xattrs = read_xattrs(client, &new.attributes).await?;
+        match read_xattrs(client, &old.attributes).await {
+            // The properties of an object are encrypted. If the earlier ones are lost, the file is copied again.
+            Err(error) if error.is_unusable_key() => Ok(true),
+            old_xattrs => Ok::<_, Error>(old_xattrs? != new_xattrs),
+        }
     };
     match compare.await {
         Err(error) if error.code() == Code::Denied => Ok(None),
         result => result.map(Some),
+    }
+}
+
+/// Returns the number of changes of a file's content. It needs no key, unless the namenodes are of 0.4.0.
+async fn changes(client: &Client, file: &InodeStatus) -> Result<u64, Error> {
+    match file.changes {
+        Some(changes) => Ok(changes),
+        None => client.content_changes(file.attributes.inode).await,
+    }
+}
+
+/// Returns whether the key of a file is disabled, destroyed or unavailable.
+pub(super) async fn has_unusable_key(client: &Client, file: &InodeStatus) -> Result<bool, Error> {
+    if file.encryption_key.is_none() {
+        return Ok(false);
+    }
+    match client.content_changes(file.attributes.inode).await {
+        Err(error) if error.is_unusable_key() => Ok(true),
+        Err(error) if error.code() != Code::Denied => Err(error),
+        Ok(_) | Err(_) => Ok(false),
     }
 }

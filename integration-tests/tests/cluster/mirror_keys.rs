@@ -98,6 +98,28 @@ async fn mirror_writes_plaintext_only_on_request() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn mirror_needs_no_key_of_an_earlier_state() -> Result<()> {
+    let sites = Sites::start_with_master_keys(true).await?;
+    let source = sites.primary.client().await?;
+    for (cluster, key) in [&sites.primary, &sites.standby].into_iter().flat_map(|site| [(site, "old"), (site, "new")]) {
+        cluster.create_encryption_key(key)?;
+    }
+    sites.primary.create_encrypted_directory("/data/sub", "old")?;
+    store(&source, "/data/sub/file", random_marker().repeat(BLOCK_MARKERS)).await?;
+    source.objects().create_bucket("bucket", &path("/data/sub/bucket"), 0o755).await?;
+    let options = PutOptions { properties: b"encrypted".to_vec(), ..PutOptions::default() };
+    source.objects().put("bucket", b"object", "content".into(), options).await?;
+    sites.run(ROUND)?;
+    sites.primary.shell(
+        "ashlar admin policy set key new --path /data/sub && ashlar fs encrypt -R /data \
+         && ashlar admin encryption disable old && ashlar admin encryption destroy --yes old",
+    )?;
+    sites.run(ROUND)?;
+    check_keys(&sites.standby.client().await?, &[("sub/file", "new"), ("sub/bucket/object", "new")]).await?;
+    sites.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn wrong_key_hides_no_other_mismatch() -> Result<()> {
     let sites = Sites::start_with_master_keys(true).await?;
     let source = sites.primary.client().await?;
