@@ -9,6 +9,7 @@ pub(crate) mod content_guard;
 pub(crate) mod content_handle;
 mod conversion;
 mod conversion_budget;
+mod copied_attributes;
 pub(crate) mod copy;
 pub(crate) mod deferral;
 pub(crate) mod difference;

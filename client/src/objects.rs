@@ -226,7 +226,8 @@ impl Objects {
     ///
     /// Returns the errors of [`Self::put`]. They may instead come from a later write or from `finish`.
     pub async fn writer(&self, bucket: &str, key: &[u8], size_hint: Option<u64>) -> Result<ObjectWriter, Error> {
-        ObjectWriter::create(self.0.clone(), bucket, key, size_hint, None).await
+        let options = crate::model::options::CreateOptions { mode: writer::FILE_MODE, size_hint, ..Default::default() };
+        ObjectWriter::create(self.0.clone(), bucket, key, options).await
     }
 
     fn client(&self) -> &Client {

@@ -1,13 +1,11 @@
 //! Renames files and trees, and copies them where a directory with another encryption key refuses the rename.
 
-use client::{AttrChange, Attributes, Client, CreateOptions, MkdirOptions, Reason, XattrMode};
+use client::{Attributes, Client, CreateOptions, MkdirOptions, Reason};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use types::{Code, Path};
 
 use crate::error::OperationError;
-
-const SETUID_AND_SETGID: u32 = 0o6000;
 
 /// Moves `source` to exactly `target`. Between keys, each file is removed only when its copy is complete.
 pub(crate) fn rename(client: &Client, source: Path, target: Path) -> BoxFuture<'_, Result<(), OperationError>> {
@@ -41,7 +39,7 @@ async fn move_file(client: &Client, original: &Attributes, source: &Path, target
         ..CreateOptions::default()
     };
     let copy = client.copy(source, target, options).await?;
-    copy_attributes(client, original, &copy).await?;
+    client.copy_attributes(original, &copy).await?;
     let state = |file: &Attributes| (file.inode, file.length, file.mtime, file.writing);
     if state(&client.lstat(source).await?) != state(original) {
         return Err(busy());
@@ -76,24 +74,6 @@ async fn move_directory(
             rename(client, child_of(source)?, child_of(target)?).await?;
         }
     }
-    copy_attributes(client, original, &copy).await?;
+    client.copy_attributes(original, &copy).await?;
     Ok(client.remove_directory(source).await?)
-}
-
-/// Copies the user's extended attributes, the access control lists, the mode and the times.
-async fn copy_attributes(client: &Client, original: &Attributes, copy: &Attributes) -> Result<(), client::Error> {
-    let names = if original.no_xattrs { Vec::new() } else { client.xattr_names(original.inode).await? };
-    for name in names.iter().filter(|name| name.starts_with(b"user.")) {
-        client.set_xattr(copy.inode, name, &client.xattr(original.inode, name).await?, XattrMode::Any).await?;
-    }
-    if original.default_acl || copy.default_acl {
-        client.set_default_acl(copy.inode, client.default_acl(original.inode).await?.as_ref()).await?;
-    }
-    if original.access_acl || copy.access_acl {
-        client.set_acl(copy.inode, &client.acl(original.inode).await?).await?;
-    }
-    let has_same_owner = (copy.uid, copy.gid) == (original.uid, original.gid);
-    let mode = Some(if has_same_owner { original.mode } else { original.mode & !SETUID_AND_SETGID });
-    let change = AttrChange { mode, mtime: Some(original.mtime), atime: Some(original.atime), ..AttrChange::default() };
-    client.set_attr(copy.inode, change).await.map(drop)
 }

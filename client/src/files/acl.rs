@@ -65,6 +65,14 @@ impl Client {
         found.map_err(|fault| Error::new("find", "the supergroup", fault))
     }
 
+    pub(crate) fn is_member(&self, gid: u32) -> bool {
+        self.acting_user().gid == gid || self.acting_user().groups.contains(&gid)
+    }
+
+    pub(crate) async fn is_superuser(&self) -> Result<bool, Error> {
+        Ok(self.acting_user().uid == 0 || self.supergroup().await?.is_some_and(|gid| self.is_member(gid)))
+    }
+
     /// Replaces the supergroup, or clears it with `None`. Requires the superuser.
     pub async fn set_supergroup(&self, gid: Option<u32>) -> Result<(), Error> {
         let op = Op::SetSupergroup(v1::SetSupergroup { gid });

@@ -10,9 +10,18 @@ use super::{
     RenameConditions, Source, Stored, TAGS, Versioned, display_name, versions, writer,
 };
 use crate::boxed;
-use crate::model::attributes::Durability;
+use crate::model::attributes::{Attributes, Durability};
 use crate::model::error::{Error, Fault};
+use crate::model::options::{AttrChange, CreateOptions};
 use crate::model::wire;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum CopyPurpose {
+    /// The copy is a new object of the caller.
+    Copy,
+    /// The copy replaces its source, and gets its owner and permissions.
+    Move,
+}
 
 impl Objects {
     /// Atomically stores a copy of an object that shares the blocks of the source.
@@ -38,7 +47,7 @@ impl Objects {
     ) -> Result<Versioned<Stored>, Error> {
         match self.share(from, to, options.clone(), lock).await {
             Err(error) if error.reason() == Some(Reason::KeyMismatch) => {
-                self.transfer(self.open_source(from).await?, to, options, lock).await
+                self.transfer(self.open_source(from).await?, to, options, lock, CopyPurpose::Copy).await
             }
             stored => stored,
         }
@@ -55,7 +64,7 @@ impl Objects {
         condition: Option<Condition>,
     ) -> Result<Stored, Error> {
         let conditions = RenameConditions { from: None, to: condition };
-        self.duplicate_current(from, to, &conditions).await.map(|(_, stored)| stored)
+        self.duplicate_current(from, to, &conditions, CopyPurpose::Copy).await.map(|(_, stored)| stored)
     }
 
     /// Moves an object to another encryption key: copies it, and then deletes the source unless it has been replaced.
@@ -66,7 +75,7 @@ impl Objects {
         to: &[u8],
         conditions: &RenameConditions,
     ) -> Result<(), Error> {
-        let (etag, _) = self.duplicate_current((bucket, from), (bucket, to), conditions).await?;
+        let (etag, _) = self.duplicate_current((bucket, from), (bucket, to), conditions, CopyPurpose::Move).await?;
         match self.delete(bucket, from, Some(Condition::Matches(vec![etag]))).await {
             Err(error) if matches!(error.code(), Code::PreconditionFailed | Code::NotFound) => Ok(()),
             deleted => deleted,
@@ -80,6 +89,7 @@ impl Objects {
         from: (&str, &[u8]),
         to: (&str, &[u8]),
         conditions: &RenameConditions,
+        purpose: CopyPurpose,
     ) -> Result<(String, Stored), Error> {
         let mut attempts = 0;
         loop {
@@ -89,7 +99,7 @@ impl Objects {
                 let fault = Fault::refused(Code::PreconditionFailed, Code::PreconditionFailed);
                 return Err(Error::new("rename", display_name(from.0, from.1), fault));
             }
-            match self.duplicate_found(found, from, to, conditions.to.clone()).await {
+            match self.duplicate_found(found, from, to, conditions.to.clone(), purpose).await {
                 Err(error) if error.code() == Code::SourceChanged && attempts < MAX_ATTEMPTS => attempts += 1,
                 stored => return Ok((etag, stored?.value)),
             }
@@ -102,6 +112,7 @@ impl Objects {
         (bucket, key): (&str, &[u8]),
         to: (&str, &[u8]),
         condition: Option<Condition>,
+        purpose: CopyPurpose,
     ) -> Result<Versioned<Stored>, Error> {
         let inode = found.attributes.inode;
         let source = Source { bucket: bucket.to_owned(), key: key.to_vec(), inode, etag: found.etag.clone() };
@@ -117,13 +128,15 @@ impl Objects {
             true => PutOptions { etag: Some(found.etag), properties: found.properties, ..without_digests.clone() },
             false => without_digests.clone(),
         };
-        match reader.share(&source, to, options, ObjectLock::default()).await {
-            // Etags are not encrypted, and an MD5 would reveal guessable content.
-            Err(error) if error.reason() == Some(Reason::KeyMismatch) => {
-                self.transfer(reader.open_source(&source).await?, to, without_digests, ObjectLock::default()).await
+        // A shared copy would belong to the caller.
+        if purpose == CopyPurpose::Copy {
+            match reader.share(&source, to, options, ObjectLock::default()).await {
+                Err(error) if error.reason() == Some(Reason::KeyMismatch) => {}
+                stored => return stored,
             }
-            stored => stored,
         }
+        // Etags are not encrypted, and an MD5 would reveal guessable content.
+        self.transfer(reader.open_source(&source).await?, to, without_digests, ObjectLock::default(), purpose).await
     }
 
     async fn share(
@@ -149,15 +162,48 @@ impl Objects {
         (bucket, key): (&str, &[u8]),
         options: PutOptions,
         lock: ObjectLock,
+        purpose: CopyPurpose,
     ) -> Result<Versioned<Stored>, Error> {
-        let length = source.found().attributes.length.get();
-        // A move removes the source next.
-        let durability = Some(Durability::Close);
-        let mut writer = ObjectWriter::create(self.0.clone(), bucket, key, Some(length), durability).await?;
+        let original = source.found().attributes.clone();
+        let size_hint = Some(original.length.get());
+        let mut writer = match purpose {
+            CopyPurpose::Copy => self.writer(bucket, key, size_hint).await?,
+            CopyPurpose::Move => {
+                self.check_keeps_owner(&original, || display_name(bucket, key)).await?;
+                let (uid, gid) = (Some(original.uid), Some(original.gid));
+                // The source is removed next.
+                let durability = Some(Durability::Close);
+                let private =
+                    CreateOptions { mode: 0o600, uid, gid, size_hint, durability, ..CreateOptions::default() };
+                ObjectWriter::create(self.0.clone(), bucket, key, private).await?
+            }
+        };
         while let Some(chunk) = source.next_chunk().await? {
             writer.write(chunk).await?;
         }
-        writer.finish_version(options, lock).await
+        let stored = writer.finish_version(options, lock).await?;
+        if purpose == CopyPurpose::Move {
+            let mut copy = stored.value.attributes.clone();
+            // A setgid directory has given the copy its own group.
+            if copy.gid != original.gid {
+                copy = self
+                    .0
+                    .set_attr(copy.inode, AttrChange { gid: Some(original.gid), ..AttrChange::default() })
+                    .await?;
+            }
+            self.0.copy_attributes(&original, &copy).await?;
+        }
+        Ok(stored)
+    }
+
+    /// Refuses to move a file whose copy would belong to another user or group.
+    async fn check_keeps_owner(&self, original: &Attributes, name: impl FnOnce() -> String) -> Result<(), Error> {
+        let is_own = self.0.acting_user().uid == original.uid && self.0.is_member(original.gid);
+        if is_own || self.0.is_superuser().await? {
+            return Ok(());
+        }
+        let problem = "a move to another encryption key copies the object, and only its owner or the superuser keeps its owner and group";
+        Err(Error::new("rename to", name(), Fault::refused(Reason::KeyDenied, problem)))
     }
 
     /// Opens the source of a copy, which may be a noncurrent version.

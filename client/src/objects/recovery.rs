@@ -80,7 +80,18 @@ impl Objects {
             Some(name) if self.new_object_key(bucket, key).await?.is_none() => self.with_encryption_key(name).await?,
             Some(_) | None => self.clone(),
         };
-        Ok((id, writer.duplicate_found(original.with_value(found), (bucket, key), (bucket, key), None).await?))
+        Ok((
+            id,
+            writer
+                .duplicate_found(
+                    original.with_value(found),
+                    (bucket, key),
+                    (bucket, key),
+                    None,
+                    super::copy::CopyPurpose::Copy,
+                )
+                .await?,
+        ))
     }
 
     async fn previous_version(&self, bucket: &str, key: &[u8]) -> Result<Option<VersionId>, Error> {

@@ -9,7 +9,6 @@ use super::{Condition, ObjectLock, PutOptions, Stored, Versioned, display_name, 
 use crate::client::Client;
 use crate::files::writer::{ClosedFile, FileWriter};
 use crate::metadata::{Metadata, Scope};
-use crate::model::attributes::Durability;
 use crate::model::error::{Error, Fault, protocol_fault};
 use crate::model::named_key::key_name;
 use crate::model::options::CreateOptions;
@@ -31,10 +30,8 @@ impl ObjectWriter {
         client: Client,
         bucket: &str,
         key: &[u8],
-        size_hint: Option<u64>,
-        durability: Option<Durability>,
+        options: CreateOptions,
     ) -> Result<Self, Error> {
-        let options = CreateOptions { mode: FILE_MODE, size_hint, durability, ..CreateOptions::default() };
         let object = v1::ObjectName { bucket: bucket.to_owned(), key: key::to_path(key), upload: 0 };
         let file = FileWriter::unnamed(client, object, display_name(bucket, key), options).await?;
         Ok(Self { bucket: bucket.to_owned(), key: key.to_vec(), file })

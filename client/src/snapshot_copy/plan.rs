@@ -49,9 +49,7 @@ pub(super) struct TransferUser {
 
 impl TransferUser {
     pub(super) async fn from_client(client: &Client) -> Result<Self, Error> {
-        let user = client.acting_user();
-        let is_member = |gid: u32| user.gid == gid || user.groups.contains(&gid);
-        Ok(Self { uid: user.uid, is_superuser: user.uid == 0 || client.supergroup().await?.is_some_and(is_member) })
+        Ok(Self { uid: client.acting_user().uid, is_superuser: client.is_superuser().await? })
     }
 
     pub(super) const fn owns(self, inode: &Attributes) -> bool {

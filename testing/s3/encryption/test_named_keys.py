@@ -225,6 +225,21 @@ def test_versions_snapshots_and_renames_keep_content(cluster, s3):
     assert read(s3, **name) == body and stored_key(cluster, name) == "one"
 
 
+def test_rename_between_keys_keeps_a_file_private(cluster, s3):
+    name = new_object(s3)
+    bucket, moved = name["Bucket"], f"/s3/{name['Bucket']}/zone/moved"
+    cluster.cli("fs", "mkdir", f"/s3/{bucket}/zone")
+    cluster.cli("admin", "policy", "set", "key", "two", "--path", f"/s3/{bucket}/zone")
+    s3.put_object(**name, Body=b"private", Tagging="t=1")
+    cluster.cli("fs", "chown", "1500:1501", f"/s3/{path_of(name)}")
+    cluster.cli("fs", "chmod", "640", f"/s3/{path_of(name)}")
+    [before] = json.loads(cluster.cli("fs", "stat", "--json", f"/s3/{path_of(name)}"))
+    s3.rename_object(Bucket=bucket, Key="zone/moved", RenameSource=name["Key"])
+    [after] = json.loads(cluster.cli("fs", "stat", "--json", moved))
+    assert all(after[field] == before[field] for field in ("uid", "gid", "mode")) and after["encryption_key"] == "two"
+    assert s3.get_object(Bucket=bucket, Key="zone/moved")["TagCount"] == 1
+
+
 def test_policy_requires_a_key(s3):
     name = new_object(s3)
     deny(s3, name["Bucket"], "s3:PutObject", {"Null": {f"s3:{SSE}": "true"}})
