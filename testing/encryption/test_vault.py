@@ -97,6 +97,21 @@ def test_outages_only_alert_until_a_restart(start_cluster, vault, proxy):
     cluster.check_samples("/k/new-")
 
 
+def test_members_with_keys_lead_and_are_not_stopped_during_an_outage(start_cluster, proxy):
+    encryption = {"vault": proxy.create_key()} | NEVER
+    cluster = start_cluster(encryption, namenodes=3)
+    cluster.fill("k")
+    cluster.run("admin", "raft", "transfer", "2")
+    cluster.run("admin", "ok-to-stop", "nn1")
+    proxy.close()
+    assert "would lack encryption keys" in cluster.refusal("admin", "ok-to-stop", "nn1")
+    cluster.check_samples("/k/")
+    cluster.restart_with(encryption, "nn1")
+    cluster.wait_for_finding("unavailable-key", "Connection refused")
+    assert "it lacks encryption keys" in cluster.refusal("admin", "raft", "transfer", "1")
+    cluster.check_samples("/k/")
+
+
 def test_read_after_crash_waits_for_slow_vault(start_cluster, proxy):
     encryption = {"vault": proxy.create_key()} | NEVER
     cluster = start_cluster(encryption)

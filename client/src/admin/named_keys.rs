@@ -7,7 +7,7 @@ use proto::v1;
 use proto::v1::change_named_key_request::{Change, Rotate};
 use types::{NodeId, Timestamp};
 
-use crate::admin::{Admin, LEADER_TIMEOUT};
+use crate::admin::{Admin, LEADER_TIMEOUT, fault_from_status, with_timeout};
 use crate::boxed;
 use crate::model::error::{Error, Fault, protocol_fault};
 
@@ -188,6 +188,16 @@ impl Admin {
             versions,
             absent_members: absent_members.into_iter().map(NodeId::new).collect(),
         })
+    }
+
+    /// Returns the reason why a restart of a namenode would lose a key that it holds, if there is one.
+    pub(crate) async fn probe_keys(&self, address: &str) -> Result<Option<String>, Fault> {
+        let probe = async {
+            let reply = self.dial(address).await?.probe_keys(v1::ProbeKeysRequest {}).await;
+            reply.map_err(|status| fault_from_status(&status))
+        };
+        let problem = with_timeout(WRAP_TIMEOUT, probe).await?.into_inner().problem;
+        Ok(Some(problem).filter(|problem| !problem.is_empty()))
     }
 
     /// Counts the content under an encryption key. The leader scans all metadata for it.

@@ -28,11 +28,14 @@ impl Assessment {
         datanodes: &[NodeId],
     ) -> Result<Vec<String>, Error> {
         let mut obstacles = Vec::from_iter(self.lost_majority(namenodes));
+        let admin = Admin::unconnected(config);
+        for node in namenodes {
+            obstacles.extend(self.lost_keys(&admin, *node).await);
+        }
         if datanodes.is_empty() {
             return Ok(obstacles);
         }
         let request = v1::CheckStopRequest { datanodes: datanodes.iter().map(|node| node.get()).collect() };
-        let admin = Admin::unconnected(config);
         let reply = admin.call_leader_within(CHECK_TIMEOUT, |mut leader| {
             let request = request.clone();
             async move { leader.check_stop(request).await }
@@ -56,6 +59,22 @@ impl Assessment {
             obstacles.extend(refusal.map(|refusal| format!("writes would be refused: {}", refusal.reason)));
         }
         Ok(obstacles)
+    }
+
+    /// Describes the encryption keys that a running namenode could not load again.
+    async fn lost_keys(&self, admin: &Admin, node: NodeId) -> Option<String> {
+        let mut namenodes = self.facts.namenodes.iter();
+        let address =
+            &namenodes.find(|namenode| namenode.status.as_ref().is_ok_and(|member| member.node == node))?.address;
+        let problem = match admin.probe_keys(address).await {
+            Ok(problem) => problem?,
+            // The namenode is of 0.4.0, or the caller is not a superuser. Its last refresh is the best evidence.
+            Err(_) => {
+                let keyring = &self.namenodes.get(address)?.keyring;
+                keyring.changed_files.iter().chain([&keyring.service_problem]).find(|text| !text.is_empty())?.clone()
+            }
+        };
+        Some(format!("namenode {} would lack encryption keys after a restart: {problem}", node.get()))
     }
 
     /// Checks the stop of a single datanode against the last scan. This is the fallback for leaders before version

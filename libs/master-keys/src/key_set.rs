@@ -63,6 +63,12 @@ impl MasterKeys {
         problems
     }
 
+    /// Fails if the master key of this name came from a file that no longer holds it.
+    pub async fn check_unchanged(&self, name: &str) -> Result<(), MasterKeyError> {
+        let Some(file) = self.files.iter().find(|file| file.name == name) else { return Ok(()) };
+        file.check_unchanged().await.map_err(|cause| WrapFailure::Refused(cause).named(name))
+    }
+
     /// Wraps up to [`MAX_BATCH`] secrets with the current master key.
     pub async fn wrap(&self, secrets: &[(KeyBinding, KeySecret)]) -> Result<Vec<Vec<u8>>, MasterKeyError> {
         let name = self.current()?;
@@ -71,7 +77,7 @@ impl MasterKeys {
         }
         let file = &self.files[0];
         // The key might otherwise exist only in the memory of this process.
-        file.check_unchanged().await.map_err(|cause| WrapFailure::Refused(cause).named(name))?;
+        self.check_unchanged(name).await?;
         secrets
             .iter()
             .map(|(binding, secret)| file.wrap(binding, secret).map_err(|failure| failure.named(name)))

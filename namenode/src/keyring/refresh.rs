@@ -32,16 +32,34 @@ impl Keyring {
 
     /// Unwraps all versions once, and checks the key files.
     pub(crate) async fn refresh(&self) {
-        let mut by_master_key: BTreeMap<String, Vec<_>> = BTreeMap::new();
-        for (id, row) in &self.table().versions {
-            by_master_key.entry(row.wrapped.master_key.clone()).or_default().push((*id, row.wrapped.clone()));
-        }
-        for (master_key, versions) in &by_master_key {
+        for (master_key, versions) in &self.versions_by_master_key(|_| true) {
             self.refresh_versions(master_key, versions).await;
         }
         self.secrets.write().expire_prepared(Instant::now());
         let changed_files = self.master_keys.changed_files().await;
         self.problems.lock().changed_files = changed_files;
+    }
+
+    /// Fails if a restart would lose a secret that this member holds. Unlike a refresh, it forgets none.
+    pub(crate) async fn probe(&self) -> Result<(), MasterKeyError> {
+        for (master_key, versions) in &self.versions_by_master_key(|id| self.secrets.read().get(id).is_some()) {
+            self.master_keys.check_unchanged(master_key).await?;
+            for batch in versions.chunks(MAX_BATCH) {
+                self.unwrap(master_key, batch).await.into_iter().try_for_each(|result| result.map(drop))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn versions_by_master_key(
+        &self,
+        is_wanted: impl Fn(KeyVersionId) -> bool,
+    ) -> BTreeMap<String, Vec<(KeyVersionId, WrappedSecret)>> {
+        let mut by_master_key: BTreeMap<String, Vec<_>> = BTreeMap::new();
+        for (id, row) in self.table().versions.iter().filter(|(id, _)| is_wanted(**id)) {
+            by_master_key.entry(row.wrapped.master_key.clone()).or_default().push((*id, row.wrapped.clone()));
+        }
+        by_master_key
     }
 
     async fn refresh_versions(&self, master_key: &str, versions: &[(KeyVersionId, WrappedSecret)]) {

@@ -32,6 +32,10 @@ impl SecretTable {
         self.unwrapped.get(&id).cloned()
     }
 
+    pub(super) fn is_complete(&self) -> bool {
+        self.unwrapped.len() == self.rows.versions.len()
+    }
+
     pub(super) fn failures(&self) -> impl Iterator<Item = &MasterKeyError> {
         self.failures.values()
     }

@@ -39,6 +39,16 @@ impl Keyring {
         status
     }
 
+    /// Returns the number of versions of enabled keys that have no secret. Each batch of Raft messages reports it.
+    pub(crate) fn missing_versions(&self) -> u32 {
+        let secrets = self.secrets.read();
+        if secrets.is_complete() {
+            return 0;
+        }
+        let enabled = secrets.rows.keys.values().filter(|row| row.state == NamedKeyState::Enabled);
+        enabled.map(|row| secrets.missing_versions(row.id).count() as u32).sum()
+    }
+
     /// Records the key files that a thief would get together with the state in `dir`.
     pub(crate) fn check_devices(&self, dir: &Path) {
         let device = |path: &Path| path.metadata().ok().map(|metadata| metadata.dev());

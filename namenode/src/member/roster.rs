@@ -68,6 +68,8 @@ impl ProgramVersion {
 pub(crate) struct MemberDefects {
     pub(crate) has_damaged_state: bool,
     pub(crate) has_disputed_clock: bool,
+    /// The number of versions of enabled keys that it has not unwrapped, or `None` if its version does not report that.
+    pub(crate) missing_keys: Option<u32>,
 }
 
 /// The reason for refusing the connection of a member.
@@ -223,13 +225,18 @@ impl Roster {
         }
     }
 
-    /// Returns the other voters that have sent something recently, the best first.
-    pub(crate) fn ranking(&self, now: Instant) -> Vec<(MemberDefects, u64)> {
+    /// Returns the other voters that have sent something recently, the best first. One that does not report its keys
+    /// counts as lacking as many as this member, whose defects are `own`.
+    pub(crate) fn ranking(&self, now: Instant, own: MemberDefects) -> Vec<(MemberDefects, u64)> {
         let table = self.table();
         let is_recent =
             |contact: &MemberContact| contact.last_seen.is_some_and(|last_seen| now - last_seen < CONTACT_TIMEOUT);
         let voters = table.contacts.iter().filter(|(node, contact)| table.group.votes(**node) && is_recent(contact));
-        let mut ranking: Vec<_> = voters.map(|(node, contact)| (contact.defects, *node)).collect();
+        let complete = |defects: MemberDefects| MemberDefects {
+            missing_keys: defects.missing_keys.or(own.missing_keys),
+            ..defects
+        };
+        let mut ranking: Vec<_> = voters.map(|(node, contact)| (complete(contact.defects), *node)).collect();
         ranking.sort_unstable();
         ranking
     }

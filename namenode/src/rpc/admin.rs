@@ -271,6 +271,11 @@ impl v1::admin_server::Admin for AdminService {
         super::named_keys::count_uses(&self.0, &request.get_ref().name).await.map(Response::new)
     }
 
+    async fn probe_keys(&self, _: Request<v1::ProbeKeysRequest>) -> Result<Response<v1::ProbeKeysReply>, Status> {
+        let problem = self.0.keyring.probe().await.err().map(|error| error.to_string()).unwrap_or_default();
+        Ok(Response::new(v1::ProbeKeysReply { problem }))
+    }
+
     async fn upgrade(&self, _: Request<v1::UpgradeRequest>) -> Result<Response<v1::UpgradeReply>, Status> {
         Ok(Response::new(super::upgrade::status(&self.0)))
     }

@@ -172,7 +172,7 @@ impl PeerSender {
 
 /// Returns an empty batch for `node`. The first batch of a stream identifies the sender.
 fn empty_batch(service: &ServiceContext, node: u64, is_first: bool) -> v1::RaftBatch {
-    let MemberDefects { has_damaged_state, has_disputed_clock } = super::ranking::own_defects(service);
+    let MemberDefects { has_damaged_state, has_disputed_clock, missing_keys } = super::ranking::own_defects(service);
     v1::RaftBatch {
         cluster: if is_first { service.member.config.cluster.as_bytes().to_vec() } else { Vec::new() },
         from: service.member.config.settings.member.node,
@@ -184,6 +184,7 @@ fn empty_batch(service: &ServiceContext, node: u64, is_first: bool) -> v1::RaftB
         clock: system_time().nanos(),
         has_damaged_state,
         has_disputed_clock,
+        missing_keys,
     }
 }
 
@@ -281,8 +282,11 @@ impl RaftService {
             // Check every batch, because the member may have been removed since the last one.
             self.admit(from)?;
             self.0.datanodes.wall_clock.record(ClockSource::Member(from.from), batch.clock);
-            let v1::RaftBatch { has_damaged_state, has_disputed_clock, .. } = batch;
-            self.0.member.roster.record_defects(from.from, MemberDefects { has_damaged_state, has_disputed_clock });
+            let v1::RaftBatch { has_damaged_state, has_disputed_clock, missing_keys, .. } = batch;
+            self.0
+                .member
+                .roster
+                .record_defects(from.from, MemberDefects { has_damaged_state, has_disputed_clock, missing_keys });
             if !batch.stop_reason.is_empty() {
                 info!(node = from.from, reason = batch.stop_reason, "member is stopping");
                 self.0.member.roster.record_stop(from.from, &batch.stop_reason, Instant::now());

@@ -1,4 +1,4 @@
-//! Moves leadership away from a member with a damaged state or a wrong clock.
+//! Moves leadership away from a member with a damaged state, a wrong clock or missing encryption keys.
 //!
 //! Elections ignore such defects, so some member always leads. Leadership moves only to a strictly better member, so it
 //! cannot circle.
@@ -23,6 +23,7 @@ pub(super) fn own_defects(service: &ServiceContext) -> MemberDefects {
     MemberDefects {
         has_damaged_state: service.state.store.damage().is_some(),
         has_disputed_clock: service.datanodes.wall_clock.standing() == ClockStanding::Disputed,
+        missing_keys: Some(service.keyring.missing_versions()),
     }
 }
 
@@ -34,7 +35,7 @@ pub(super) async fn run(service: Arc<ServiceContext>) {
         let earlier_index = service.state.progress.applied.get();
         tokio::time::sleep(CHECK_INTERVAL).await;
         let own = own_defects(&service);
-        let mut better = service.member.roster.ranking(Instant::now());
+        let mut better = service.member.roster.ranking(Instant::now(), own);
         better.retain(|(defects, _)| *defects < own && raft.leadership().serving);
         checks = if better.is_empty() { 0 } else { checks + 1 };
         if checks < CHECKS_BEFORE_HAND_OVER {
@@ -56,16 +57,19 @@ pub(super) async fn run(service: Arc<ServiceContext>) {
 /// this member.
 pub(super) fn transfer_target(service: &ServiceContext, requested: Option<u64>) -> Result<Option<u64>, Status> {
     let own = own_defects(service);
-    let ranking = service.member.roster.ranking(Instant::now());
+    let ranking = service.member.roster.ranking(Instant::now(), own);
     let has_worse = ranking.last().is_some_and(|(defects, _)| *defects > own);
     let target = requested.or(ranking.first().map(|(_, best)| *best).filter(|_| has_worse));
     let Some((defects, node)) = ranking.into_iter().find(|(defects, node)| Some(*node) == target && *defects > own)
     else {
         return Ok(target);
     };
-    let reason = match defects.has_damaged_state && !own.has_damaged_state {
-        true => "its state is damaged",
-        false => "its clock differs from the others",
+    let reason = if defects.has_damaged_state != own.has_damaged_state {
+        "its state is damaged"
+    } else if defects.has_disputed_clock != own.has_disputed_clock {
+        "its clock differs from the others"
+    } else {
+        "it lacks encryption keys"
     };
     Err(Status::invalid_argument(format!("namenode {node} must not lead: {reason}; see ashlar admin doctor")))
 }
