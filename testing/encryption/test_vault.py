@@ -4,8 +4,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from harness.disk_search import search
+from harness.ports import reserve_ports
 from harness.wait import TIMEOUT, wait_until
-from keyed_cluster import key_file
+from keyed_cluster import key_file, write_secret
 from vault import Vault, VaultProxy
 
 OFTEN = {"refresh_interval": "200ms"}
@@ -152,6 +153,35 @@ def test_refusal_removes_keys_until_it_ends(start_cluster, vault):
     (cluster.root / "report").write_text(cluster.run("admin", "check-config", cluster.config_file("nn1")))
     cluster.kill(*cluster.servers)
     assert search([cluster.root], {"token": token[-32:].encode(), "control": str(settings["token_file"]).encode()}).keys() == {"control"}
+
+
+def test_token_is_renewed_and_its_end_is_reported(start_cluster, vault):
+    settings = vault.create_key()
+    cluster = start_cluster({"vault": settings} | OFTEN)
+    cluster.fill("k")
+    token = vault.call("auth/token/create", policies=[settings["key"]], ttl="20s", explicit_max_ttl="30s")["auth"]["client_token"]
+    write_secret(settings["token_file"], token).chmod(0o640)
+    wait_until("the token is renewed", lambda: "last_renewal" in vault.call("auth/token/lookup", token=token)["data"], TIMEOUT)
+    cluster.wait_for_finding("key-service", "expires in")
+    vault.issue_token(settings["key"])
+    cluster.wait_for_gauges(master_key_failing=0, unavailable_keys=0)
+    cluster.check_samples("/k/")
+
+
+def test_login_is_repeated_at_another_address(start_cluster, vault, tmp_path):
+    settings = vault.create_key()
+    del settings["token_file"]
+    vault.call("sys/auth/machines", type="approle")
+    vault.call("auth/machines/role/ashlar", token_policies=[settings["key"]], role_id="namenodes")
+    secret = write_secret(tmp_path / "secret-id", vault.call("auth/machines/role/ashlar/secret-id")["data"]["secret_id"])
+    login = {"auth": "approle", "auth_mount": "machines", "auth_role": "namenodes", "auth_secret_file": secret}
+    cluster = start_cluster({"vault": settings | login | {"address": [f"http://127.0.0.1:{reserve_ports()}", settings["address"]]}} | NEVER)
+    cluster.fill("k")
+    vault.call("sys/leases/revoke-prefix/auth/machines/login", sync=True)
+    assert "version 2" in cluster.encryption("rotate", "k")
+    vault.call("auth/machines/role/ashlar/secret-id/destroy", secret_id=secret.read_text().strip())
+    vault.call("sys/leases/revoke-prefix/auth/machines/login", sync=True)
+    assert "is refused" in cluster.refusal("admin", "encryption", "rotate", "k")
 
 
 def test_rewrap_moves_between_file_and_vault(start_cluster, vault, tmp_path):

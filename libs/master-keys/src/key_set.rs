@@ -1,6 +1,7 @@
 //! The current and the previous master keys of a namenode.
 
 use std::path::Path;
+use std::time::Duration;
 
 use encryption::KeySecret;
 
@@ -8,7 +9,7 @@ use crate::binding::KeyBinding;
 use crate::error::{MasterKeyError, WrapFailure};
 use crate::key_file::FileMasterKey;
 use crate::settings::EncryptionSettings;
-use crate::vault::{self, VaultMasterKey};
+use crate::vault::{CredentialFile, VaultMasterKey};
 
 /// The maximum number of secrets in one call. It keeps the response of a key service within its size limit.
 pub const MAX_BATCH: usize = 256;
@@ -38,7 +39,7 @@ impl MasterKeys {
 
     /// Returns the problems of the files that the settings name, including those of tokens.
     pub fn check_files(settings: &EncryptionSettings) -> Vec<String> {
-        let tokens = settings.keys().filter_map(|key| vault::read_token(&key.vault?.token_file).err());
+        let tokens = settings.keys().filter_map(|key| CredentialFile::of(&key.vault?).read().err());
         Self::open(settings).err().into_iter().chain(tokens).collect()
     }
 
@@ -48,6 +49,19 @@ impl MasterKeys {
             return Ok(&self.vaults[0].name);
         }
         self.files.first().map(|file| file.name.as_str()).ok_or(MasterKeyError::NotConfigured)
+    }
+
+    pub const fn has_key_service(&self) -> bool {
+        !self.vaults.is_empty()
+    }
+
+    /// Renews the tokens that are due. Returns the remaining time of the first one that is about to expire.
+    pub async fn renew_tokens(&self) -> Option<Duration> {
+        let mut remaining = Vec::new();
+        for vault in &self.vaults {
+            remaining.extend(vault.renew_token().await);
+        }
+        remaining.into_iter().min()
     }
 
     pub fn file_paths(&self) -> impl Iterator<Item = &Path> {

@@ -18,4 +18,4 @@ mod vault;
 pub use binding::KeyBinding;
 pub use error::MasterKeyError;
 pub use key_set::{MAX_BATCH, MasterKeys};
-pub use settings::{EncryptionSettings, MasterKeySettings, VaultSettings};
+pub use settings::{EncryptionSettings, MasterKeySettings, VaultAddresses, VaultAuth, VaultSettings};

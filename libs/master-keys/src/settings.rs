@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 const MAX_PREVIOUS: usize = 8;
+const MAX_ADDRESSES: usize = 8;
 const MAX_PATH: usize = 128;
 
 /// The master keys of a namenode.
@@ -40,12 +41,24 @@ pub struct MasterKeySettings {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct VaultSettings {
-    /// The URL of the server.
-    pub address: String,
+    pub address: VaultAddresses,
     /// The name of the transit key.
     pub key: String,
     /// The file with the token, which is read for each request.
-    pub token_file: PathBuf,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token_file: Option<PathBuf>,
+    /// The method with which the namenode logs in, instead of reading a token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auth: Option<VaultAuth>,
+    /// The role id of AppRole, or the name of the role for Kubernetes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auth_role: Option<String>,
+    /// The file with the secret id, or with the token of the service account. It is read for each login.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auth_secret_file: Option<PathBuf>,
+    /// The path of the method, if it differs from its name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auth_mount: Option<String>,
     /// The path of the transit engine.
     #[serde(default = "default_mount")]
     pub mount: String,
@@ -57,6 +70,40 @@ pub struct VaultSettings {
     /// The timeout of one request.
     #[serde(default = "default_timeout", with = "types::duration")]
     pub timeout: Duration,
+}
+
+/// The URL of a server, or those of the servers of one cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged, expecting = "a URL or a list of URLs")]
+pub enum VaultAddresses {
+    One(String),
+    Several(Vec<String>),
+}
+
+impl VaultAddresses {
+    pub(crate) fn as_slice(&self) -> &[String] {
+        match self {
+            Self::One(address) => std::slice::from_ref(address),
+            Self::Several(addresses) => addresses,
+        }
+    }
+}
+
+/// A method of logging in to Vault.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum VaultAuth {
+    Approle,
+    Kubernetes,
+}
+
+impl VaultAuth {
+    pub(crate) const fn default_mount(self) -> &'static str {
+        match self {
+            Self::Approle => "approle",
+            Self::Kubernetes => "kubernetes",
+        }
+    }
 }
 
 fn default_mount() -> String {
@@ -84,7 +131,10 @@ impl EncryptionSettings {
     pub fn resolve_paths(&mut self, base: &Path) {
         let previous = self.previous.iter_mut().map(|key| (&mut key.master_key_file, &mut key.vault));
         for (file, vault) in previous.chain([(&mut self.master_key_file, &mut self.vault)]) {
-            let of_vault = vault.iter_mut().flat_map(|vault| vault.ca_file.iter_mut().chain([&mut vault.token_file]));
+            let of_vault = vault
+                .iter_mut()
+                .flat_map(|vault| [&mut vault.ca_file, &mut vault.token_file, &mut vault.auth_secret_file])
+                .flatten();
             for path in file.iter_mut().chain(of_vault) {
                 *path = types::text::resolve_file(base, path);
             }
@@ -121,7 +171,18 @@ impl VaultSettings {
     pub const MAX_TIMEOUT: Duration = Duration::from_secs(30);
 
     fn check(&self) -> Result<(), String> {
-        if !http_client::parse_url(&self.address, &self.address).is_ok_and(|url| url.query().is_none()) {
+        let addresses = self.address.as_slice();
+        if !(1..=MAX_ADDRESSES).contains(&addresses.len()) {
+            return Err(format!("address must have 1 to {MAX_ADDRESSES} URLs"));
+        }
+        let login = [self.auth.is_some(), self.auth_role.is_some(), self.auth_secret_file.is_some()];
+        if login != [self.token_file.is_none(); 3] {
+            return Err("set either token_file, or auth with auth_role and auth_secret_file".to_owned());
+        }
+        if !addresses
+            .iter()
+            .all(|address| http_client::parse_url(address, address).is_ok_and(|url| url.query().is_none()))
+        {
             return Err(
                 "address must be a URL such as https://vault.example.com:8200; http:// needs a loopback address"
                     .to_owned(),
@@ -135,9 +196,12 @@ impl VaultSettings {
         }
         let is_name_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte);
         let is_name = |name: &str| !matches!(name, "" | "." | "..") && name.bytes().all(is_name_byte);
-        for (setting, path) in
-            [("key", Some(&self.key)), ("mount", Some(&self.mount)), ("namespace", self.namespace.as_ref())]
-        {
+        for (setting, path) in [
+            ("key", Some(&self.key)),
+            ("mount", Some(&self.mount)),
+            ("namespace", self.namespace.as_ref()),
+            ("auth_mount", self.auth_mount.as_ref()),
+        ] {
             if path.is_some_and(|path| path.len() > MAX_PATH || !path.trim_matches('/').split('/').all(is_name)) {
                 return Err(format!("{setting} must have 1 to {MAX_PATH} letters, digits, `_`, `-` or `.`"));
             }

@@ -117,6 +117,9 @@ fn invalid_settings_are_refused() {
         (vault.replace("'k'", "'a/b'"), "key"),
         (format!("{vault}mount = '../sys'"), "mount"),
         (format!("{vault}namespace = 'a b'"), "namespace"),
+        (vault.replace("'https://vault.invalid'", "[]"), "address"),
+        (vault.replace("token_file = 't'", "auth = 'approle'"), "auth_role"),
+        (format!("{vault}auth = 'approle'"), "either"),
         (format!("{vault}timeout = '31s'"), "timeout"),
     ] {
         assert!(check(&text).is_err_and(|error| error.contains(expected)), "{text}");

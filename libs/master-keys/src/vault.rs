@@ -2,33 +2,36 @@
 //!
 //! The plaintext is the secret followed by its binding, because not all types of transit keys support associated data.
 
-use std::path::Path;
+mod servers;
+mod token;
+
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use encryption::{KEY_LENGTH, KeySecret};
-use http::header::CONTENT_TYPE;
-use http::{HeaderValue, Request, StatusCode};
-use http_client::HttpClient;
+use http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
+use self::servers::{VaultRequest, VaultServers, outage};
+pub(crate) use self::token::CredentialFile;
+use self::token::TokenSource;
 use crate::binding::KeyBinding;
 use crate::error::WrapFailure;
 use crate::settings::VaultSettings;
 
 /// The maximum length of a wrapped secret, in bytes. A key of RSA-4096 produces about 700.
 const MAX_CIPHERTEXT: usize = 1024;
-/// The maximum number of characters that an error quotes from the server.
-const MAX_MESSAGE: usize = 200;
 
 #[derive(Debug)]
 pub(crate) struct VaultMasterKey {
     /// `vault:` and the path of the key. It lacks the address, which may change, and differ between namenodes.
     pub(crate) name: String,
     settings: VaultSettings,
-    transport: HttpClient,
+    servers: VaultServers,
+    tokens: TokenSource,
 }
 
 #[derive(Deserialize)]
@@ -56,17 +59,16 @@ type TransitOutputs = Vec<Result<Zeroizing<String>, WrapFailure>>;
 impl VaultMasterKey {
     /// Reads only `ca_file`. An agent may write the token later.
     pub(crate) fn open(mut settings: VaultSettings) -> Result<Self, String> {
-        for path in settings.namespace.iter_mut().chain([&mut settings.mount, &mut settings.address]) {
+        for path in settings.namespace.iter_mut().chain([&mut settings.mount]) {
             *path = path.trim_matches('/').to_owned();
         }
-        let transport = match &settings.ca_file {
-            Some(path) => HttpClient::new(&settings.address, Some(&tls_trust::read_authorities(path)?))
-                .map_err(|error| format!("ca_file {}: {error}", path.display()))?,
-            None => HttpClient::new(&settings.address, None)?,
-        };
         let namespace = settings.namespace.as_ref().map(|namespace| format!("{namespace}/")).unwrap_or_default();
         let name = format!("vault:{namespace}{}/{}", settings.mount, settings.key);
-        Ok(Self { name, transport: transport.with_timeout(settings.timeout), settings })
+        Ok(Self { name, servers: VaultServers::open(&settings)?, tokens: TokenSource::new(&settings), settings })
+    }
+
+    pub(crate) async fn renew_token(&self) -> Option<Duration> {
+        self.tokens.renew(&self.servers).await
     }
 
     pub(crate) async fn wrap(&self, secrets: &[(KeyBinding, KeySecret)]) -> Result<Vec<Vec<u8>>, WrapFailure> {
@@ -91,31 +93,21 @@ impl VaultMasterKey {
     }
 
     async fn call(&self, operation: &str, items: Vec<Value>) -> Result<TransitOutputs, WrapFailure> {
-        let VaultSettings { address, mount, key, namespace, token_file, .. } = &self.settings;
-        let path = token_file.clone();
-        let token = tokio::task::spawn_blocking(move || read_token(&path)).await.map_err(outage)?.map_err(outage)?;
-        let mut header = HeaderValue::from_str(&token).map_err(outage)?;
-        header.set_sensitive(true);
-        let mut request = Request::post(format!("{address}/v1/{mount}/{operation}/{key}"))
-            .header(CONTENT_TYPE, "application/json")
-            .header("x-vault-request", "true")
-            .header("x-vault-token", header);
-        if let Some(namespace) = namespace {
-            request = request.header("x-vault-namespace", namespace);
+        let VaultSettings { mount, key, .. } = &self.settings;
+        let (path, count) = (format!("{mount}/{operation}/{key}"), items.len());
+        let body = json!({ "batch_input": items });
+        match self.send(&path, &body, count).await {
+            // The token of a login may have been revoked, or have expired while the server was sealed.
+            Err(WrapFailure::Refused(_)) if self.tokens.discard().await => self.send(&path, &body, count).await,
+            result => result,
         }
-        let request = request.body(json!({ "batch_input": items }).to_string().into_bytes()).map_err(outage)?;
-        let (head, body) = self.transport.send(request).await.map_err(outage)?.into_parts();
-        parse_response(head.status, &Zeroizing::new(body), items.len(), &token)
     }
-}
 
-pub(crate) fn read_token(path: &Path) -> Result<Zeroizing<String>, String> {
-    let text = tls::key_file::read_text(path).map_err(|error| format!("token_file: {error}"))?;
-    let token = text.trim();
-    if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return Err(format!("token_file {}: expected only a token", path.display()));
+    async fn send(&self, path: &str, body: &Value, count: usize) -> Result<TransitOutputs, WrapFailure> {
+        let token = self.tokens.get(&self.servers).await?;
+        let request = VaultRequest { path, token: Some(token.as_str()), body: Some(body) };
+        self.servers.send(request, |status, body| parse_response(status, body, count, token.as_str())).await
     }
-    Ok(Zeroizing::new(token.to_owned()))
 }
 
 /// Interprets the response to a request with `count` items. The error page of a proxy is an outage, whatever its status.
@@ -126,11 +118,7 @@ pub(crate) fn parse_response(
     token: &str,
 ) -> Result<TransitOutputs, WrapFailure> {
     let unexpected = || outage(format_args!("HTTP status {status}, without an answer of the transit engine"));
-    let refusal = |message: &str| {
-        let message = message.replace(token, "TOKEN").split_whitespace().collect::<Vec<_>>().join(" ");
-        let message: String = message.chars().filter(|character| !character.is_control()).take(MAX_MESSAGE).collect();
-        WrapFailure::Refused(format!("HTTP status {status}: {message}"))
-    };
+    let refusal = |message: &str| servers::refusal(status, message, token);
     let output = |TransitItem { output, error }| match output.len() {
         _ if !error.is_empty() => Err(refusal(&error)),
         1..=MAX_CIPHERTEXT => Ok(Zeroizing::new(output)),
@@ -151,8 +139,4 @@ pub(crate) fn extract_secret(plaintext: &str, binding: &KeyBinding) -> Result<Ke
         Some((secret, rest)) if rest == binding.encode() => Ok(KeySecret::from_bytes(*secret)),
         _ => Err(WrapFailure::foreign_secret()),
     }
-}
-
-fn outage(cause: impl std::fmt::Display) -> WrapFailure {
-    WrapFailure::Outage(cause.to_string())
 }

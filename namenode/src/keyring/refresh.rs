@@ -11,6 +11,8 @@ use super::Keyring;
 
 /// The longest interval between two attempts while a version fails.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval at which token files are read. A new token may last only seconds.
+const TOKEN_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Keyring {
     /// Refreshes at every `interval`, and when a version lacks its secret. It never returns.
@@ -27,6 +29,15 @@ impl Keyring {
             logged_failure = failure;
             tokio::time::timeout(pause, self.refresh_needed.notified()).await.ok();
             self.refresh().await;
+        }
+    }
+
+    /// Renews the tokens for key services. It returns only if there is no such service.
+    pub(crate) async fn keep_renewing(&self) {
+        while self.master_keys.has_key_service() {
+            let remaining = self.master_keys.renew_tokens().await;
+            self.problems.lock().token_expires_in = remaining;
+            tokio::time::sleep(TOKEN_INTERVAL).await;
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
+use std::time::Duration;
 
 use namespace::named_key::NamedKeyState;
 use proto::v1;
@@ -14,11 +15,13 @@ pub(super) struct KeyringProblems {
     pub(super) changed_files: Vec<String>,
     files_beside_state: Vec<String>,
     default_key: Option<String>,
+    pub(super) token_expires_in: Option<Duration>,
 }
 
 impl Keyring {
     pub(crate) fn status(&self) -> v1::KeyringStatus {
-        let KeyringProblems { changed_files, files_beside_state, default_key } = self.problems.lock().clone();
+        let KeyringProblems { changed_files, files_beside_state, default_key, token_expires_in } =
+            self.problems.lock().clone();
         let secrets = self.secrets.read();
         let outage = secrets.failures().find(|error| error.is_outage()).map(ToString::to_string);
         let mut status = v1::KeyringStatus {
@@ -26,6 +29,7 @@ impl Keyring {
             service_problem: outage.or(default_key).unwrap_or_default(),
             changed_files,
             files_beside_state,
+            token_expires_in: token_expires_in.map(|remaining| remaining.as_secs()),
             ..Default::default()
         };
         for row in secrets.rows.keys.values().filter(|row| row.state == NamedKeyState::Enabled) {

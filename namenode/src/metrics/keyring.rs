@@ -16,13 +16,16 @@ impl KeyringMetrics {
         let help = "Enabled encryption keys that this member has not unwrapped";
         registry.register("unavailable_keys", help, self.unavailable_keys.clone());
         registry.register("disabled_keys", "Encryption keys that are disabled", self.disabled_keys.clone());
-        let help = "Whether the key service is unreachable, or a master key file has changed";
+        let help =
+            "Whether the key service is unreachable, its token is about to expire, or a master key file has changed";
         registry.register("master_key_failing", help, self.master_key_failing.clone());
     }
 
     pub(crate) fn observe(&self, status: &v1::KeyringStatus) {
         self.unavailable_keys.set(status.unavailable_keys.len() as i64);
         self.disabled_keys.set(status.disabled_keys.len() as i64);
-        self.master_key_failing.set(i64::from(!status.service_problem.is_empty() || !status.changed_files.is_empty()));
+        self.master_key_failing.set(i64::from(
+            !status.service_problem.is_empty() || !status.changed_files.is_empty() || status.token_expires_in.is_some(),
+        ));
     }
 }

@@ -32,7 +32,8 @@ const MAX_PAUSE: Duration = Duration::from_secs(5);
 pub(super) async fn run(service: Arc<ServiceContext>) {
     let settings = &service.member.config.settings.keys.encryption;
     let refresh = service.keyring.keep_refreshing(settings.clone().unwrap_or_default().refresh_interval);
-    service.lifetime.stop.run_until_cancelled(futures::future::join(refresh, create_default_key(&service))).await;
+    let tasks = futures::future::join3(refresh, service.keyring.keep_renewing(), create_default_key(&service));
+    service.lifetime.stop.run_until_cancelled(tasks).await;
 }
 
 async fn create_default_key(service: &ServiceContext) {

@@ -1,6 +1,7 @@
 //! Problems of encryption keys and of their master keys.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use proto::v1;
 
@@ -12,6 +13,7 @@ impl Assessment {
             findings.extend(
                 unavailable_keys(address, &details.keyring).or_else(|| failing_service(address, &details.keyring)),
             );
+            findings.extend(details.keyring.token_expires_in.map(|seconds| expiring_token(address, seconds)));
             findings.extend(details.keyring.changed_files.iter().map(|problem| changed_file(address, problem)));
         }
         let files: BTreeSet<_> =
@@ -41,6 +43,18 @@ fn failing_service(address: &str, keyring: &v1::KeyringStatus) -> Option<HealthF
     let remedy = "start or unseal the key service, or correct [namenode.encryption]";
     let finding = HealthFinding::notice(Cause::KeyService, description, remedy);
     Some(finding.with_consequence("keys cannot be created or rotated, and a namenode that restarts lacks all of them"))
+}
+
+fn expiring_token(address: &str, seconds: u64) -> HealthFinding {
+    let remaining = humantime::format_duration(Duration::from_secs(seconds));
+    let description =
+        format!("the token of namenode {address} for the key service expires in {remaining}, and is not renewed");
+    HealthFinding::notice(
+        Cause::KeyService,
+        description,
+        "write a new token into token_file, or let the namenode log in",
+    )
+    .with_consequence("the namenode then forgets all encryption keys")
 }
 
 fn changed_file(address: &str, problem: &str) -> HealthFinding {
