@@ -17,6 +17,7 @@ def test_errors_and_edge_cases_match_amazon(s3, wire, bucket):
         assert not listed["IsTruncated"] and not listed.get("Contents") and listed["MaxKeys"] == 0
     status, headers, body = wire.request("GET", f"/{bucket}/wrong/a", headers={"Range": "bytes=5-"})
     assert (status, headers["content-range"]) == (416, "bytes */5") and b"<Code>InvalidRange</Code>" in body
+    assert b"<ActualObjectSize>5</ActualObjectSize>" in body
     etag = s3.head_object(Bucket=bucket, Key="wrong/a")["ETag"]
     status, headers, body = wire.request("GET", f"/{bucket}/wrong/a", headers={"If-None-Match": etag})
     assert (status, headers["etag"], body) == (304, etag, b"") and "last-modified" in headers, headers

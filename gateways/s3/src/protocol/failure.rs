@@ -128,7 +128,7 @@ pub(crate) fn xml_safe(text: &str) -> String {
     if xml::is_valid_text(text) { text.to_owned() } else { text.escape_debug().to_string() }
 }
 
-/// Adds the `Resource` and `RequestId` elements, which `s3s` omits, to an error response.
+/// Adds the `Resource`, `RequestId` and `ActualObjectSize` elements, which `s3s` omits, to an error response.
 pub(crate) fn add_request_context(mut response: Response<Body>, resource: &str, request_id: &str) -> Response<Body> {
     if !response.status().is_client_error() && !response.status().is_server_error() {
         return response;
@@ -138,7 +138,11 @@ pub(crate) fn add_request_context(mut response: Response<Body>, resource: &str, 
         return response;
     };
     let resource = resource.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-    let body = format!("{prefix}<Resource>{resource}</Resource><RequestId>{request_id}</RequestId></Error>");
+    // Amazon's CRT client downloads by ranges, and recognizes an empty object by this element.
+    let range = response.headers().get(http::header::CONTENT_RANGE).and_then(|range| range.to_str().ok());
+    let length = range.and_then(|range| range.strip_prefix("bytes */"));
+    let length = length.map(|length| format!("<ActualObjectSize>{length}</ActualObjectSize>")).unwrap_or_default();
+    let body = format!("{prefix}{length}<Resource>{resource}</Resource><RequestId>{request_id}</RequestId></Error>");
     response.headers_mut().remove(http::header::CONTENT_LENGTH);
     *response.body_mut() = Body::from(body);
     response
