@@ -136,6 +136,7 @@ pub use model::snapshot::{
 pub use model::storage_class::{ClassCatalog, ClassProgress};
 pub use snapshot_copy::mirror::{Mirror, MirrorOptions, MirrorRound};
 pub use snapshot_copy::progress::TransferProgress;
+pub use snapshot_copy::restore::SnapshotRestoreOptions;
 pub use snapshot_copy::verify::MirrorMismatch;
 
 // Types of other crates that appear in this crate's API.

@@ -28,6 +28,7 @@ mod staging;
 mod state;
 mod transfer;
 mod tree;
+mod unreadable;
 pub(crate) mod verify;
 mod versions;
 mod walk;

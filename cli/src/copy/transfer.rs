@@ -5,7 +5,7 @@ use std::time::Duration;
 use client::TransferProgress;
 
 use crate::base::exit::print_error;
-use crate::base::output::{SizeFormat, count};
+use crate::base::output::{SizeFormat, count, escape_name};
 use crate::base::progress::ProgressDisplay;
 
 const REFRESH_INTERVAL: Duration = Duration::from_millis(200);
@@ -63,4 +63,13 @@ pub(crate) fn warn_of_omissions(counters: &TransferProgress) {
         ));
     }
     counters.notices().iter().for_each(|notice| print_error(notice));
+    let (paths, total) = counters.unreadable();
+    for path in &paths {
+        let effect = if path.ends_with(b"/") { "restored without its encryption key" } else { "not restored" };
+        let path = escape_name(path, true);
+        print_error(&format!("{}: {effect}, because the key cannot be used", String::from_utf8_lossy(&path)));
+    }
+    if let rest @ 1.. = total - paths.len() as u64 {
+        print_error(&format!("the same holds for {}", count(rest, "more entry", "more entries")));
+    }
 }

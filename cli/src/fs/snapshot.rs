@@ -6,7 +6,7 @@ pub(super) mod usage;
 
 use std::time::Duration;
 
-use client::{Client, Snapshot, TransferProgress};
+use client::{Client, Snapshot, SnapshotRestoreOptions, TransferProgress};
 use types::{Path, shell_word};
 
 use crate::base::confirm::confirm;
@@ -118,6 +118,9 @@ struct SnapshotRestoreArgs {
     /// Restore the newest snapshot whose name begins with this text
     #[arg(long, value_name = "PREFIX", conflicts_with = "name")]
     latest: Option<String>,
+    /// Leave out the files whose encryption key is disabled, destroyed or unavailable, and list them
+    #[arg(long)]
+    skip_unreadable: bool,
     /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
@@ -194,7 +197,10 @@ async fn restore(client: &Client, args: SnapshotRestoreArgs) -> Result<(), CliEr
     }
     let progress = TransferProgress::default();
     let earlier = latest_snapshot(client, directory, BEFORE_RESTORE).await.ok();
-    let restored = transfer::with_progress("restored", &progress, client.restore_snapshot(&snapshot, &progress)).await;
+    let mut options = SnapshotRestoreOptions::default();
+    options.skips_unreadable = args.skip_unreadable;
+    let restore = client.restore_snapshot_with(&snapshot, options, &progress);
+    let restored = transfer::with_progress("restored", &progress, restore).await;
     // A restore takes its snapshot before its first change.
     if restored.is_err()
         && let Ok(before) = latest_snapshot(client, directory, BEFORE_RESTORE).await

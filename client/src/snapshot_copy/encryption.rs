@@ -54,6 +54,9 @@ impl TransferPlan<'_> {
         if is_directory && (directory.is_some() || keeps_key || !self.is_mirror()) {
             return Ok(());
         }
+        if !self.check_usable(&new.path, &new.status).await? {
+            return Ok(());
+        }
         let key = self.required_key(new.status.encryption_key.as_deref(), None).await;
         key.map(drop).map_err(|error| self.about(&new.path, error))
     }
@@ -63,7 +66,11 @@ impl TransferPlan<'_> {
         let source = self.copier.source;
         let mut walk = TreeWalk::new(source, start, |_| true);
         while let Some(page) = walk.next_page().await? {
-            for (path, status) in page {
+            let checks = stream::iter(page).map(|(path, status)| async move {
+                Ok::<_, Error>(self.check_usable(&path, &status).await?.then_some((path, status)))
+            });
+            let usable: Vec<_> = checks.buffered(CONCURRENT_FILES).try_collect().await?;
+            for (path, status) in usable.into_iter().flatten() {
                 let key = self.required_key(status.encryption_key.as_deref(), None).await;
                 if let Some(key) = key.map_err(|error| self.about(&path, error))?.filter(|key| key.is_denied)
                     && self.path_before(paths::live_inode(source, status.attributes.inode)?).await?.is_none()
@@ -163,7 +170,11 @@ impl TransferPlan<'_> {
         source_key: Option<&str>,
         current: Option<&str>,
     ) -> Result<(), Error> {
-        let Some(key) = self.required_key(source_key, current).await? else { return Ok(()) };
+        let key = match self.required_key(source_key, current).await {
+            Err(error) if self.skips_unreadable && error.is_unusable_key() => None,
+            key => key?,
+        };
+        let Some(key) = key else { return Ok(()) };
         match self.copier.target.set_directory_key(directory, Some(&key.name)).await {
             Err(error) if is_denial(&error) && self.may_inherit(directory, &key).await? => Ok(()),
             result => result,

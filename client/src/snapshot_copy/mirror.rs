@@ -434,7 +434,10 @@ impl Mirror {
             Some((current_snapshot, (_, last_copy))) => Some(
                 restore::checked_plan(
                     copier,
-                    TransferPurpose::Rollback { is_interrupted, keeps_quotas: options.keep_quotas },
+                    (
+                        TransferPurpose::Rollback { is_interrupted, keeps_quotas: options.keep_quotas },
+                        Default::default(),
+                    ),
                     (current_snapshot, last_copy),
                     &self.target_path,
                 )

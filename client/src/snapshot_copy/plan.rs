@@ -91,6 +91,8 @@ pub(super) struct TransferPlan<'a> {
     pub(super) has_standbys: bool,
     /// Whether the target may lack settings and versions that the source had before `from`.
     pub(super) catches_up: bool,
+    /// Whether a restore leaves out what the later snapshot has under an unusable encryption key.
+    pub(super) skips_unreadable: bool,
     pub(super) buckets: BucketMap,
     pub(super) keys: Arc<TargetKeys>,
 }
@@ -113,6 +115,7 @@ impl<'a> TransferPlan<'a> {
             target_user: TransferUser::from_client(copier.target).await?,
             has_standbys: copier.target.0.metadata.has_level(STANDBY_LEVEL).await,
             catches_up: false,
+            skips_unreadable: false,
             buckets: BucketMap::default(),
             keys: Arc::default(),
         };
@@ -211,6 +214,16 @@ impl<'a> TransferPlan<'a> {
         new: &InodeStatus,
         copy: &InodeStatus,
     ) -> Result<Treatment, Error> {
+        if self.skips(new).await? { Ok(Treatment::Keep) } else { self.required_treatment(old, new, copy).await }
+    }
+
+    /// Returns the treatment of an inode if its new state is readable.
+    pub(super) async fn required_treatment(
+        &self,
+        old: &InodeStatus,
+        new: &InodeStatus,
+        copy: &InodeStatus,
+    ) -> Result<Treatment, Error> {
         let differs = state::differs(self.copier.source, old, new, self.settings()).await?;
         let is_changed = differs == Some(true) || old.encryption_key != new.encryption_key;
         if old.has_customer_key != new.has_customer_key || (is_changed && self.has_wrong_key(new, copy).await?) {
@@ -232,7 +245,7 @@ impl<'a> TransferPlan<'a> {
         let can_update = self.target_user.owns(copy)
             && is_readable
             && !self.has_names_outside(copy).await?
-            && !state::has_unusable_key(self.copier.source, old).await?;
+            && state::unusable_key(self.copier.source, old).await?.is_none();
         Ok(if can_update { Treatment::Update } else { Treatment::Replace })
     }
 

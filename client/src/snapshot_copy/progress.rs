@@ -1,5 +1,6 @@
 //! The progress of a restore, of a round of a mirror, or of its verification.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -7,6 +8,7 @@ use std::time::Duration;
 use nonpoison::Mutex;
 
 const MAX_NOTICES: usize = 20;
+const MAX_UNREADABLE_PATHS: usize = 1000;
 
 /// Counters that a running transfer updates. Clones share them, so another task can display them.
 #[derive(Debug, Clone, Default)]
@@ -19,6 +21,7 @@ struct TransferCounters {
     owners_not_kept: AtomicU64,
     lock_wait: Mutex<Option<Duration>>,
     notices: Mutex<Vec<String>>,
+    unreadable: Mutex<(BTreeSet<Vec<u8>>, u64)>,
 }
 
 impl TransferProgress {
@@ -45,6 +48,21 @@ impl TransferProgress {
     /// Returns up to 20 sentences about what the transfer has left out, such as a quota that only the superuser can set.
     pub fn notices(&self) -> Vec<String> {
         self.0.notices.lock().clone()
+    }
+
+    /// Returns up to 1,000 paths that a restore has skipped because of their encryption key, and the number of all. The path
+    /// of a directory ends with a slash; it was created without its key.
+    pub fn unreadable(&self) -> (Vec<Vec<u8>>, u64) {
+        let (paths, count) = &*self.0.unreadable.lock();
+        (paths.iter().cloned().collect(), *count)
+    }
+
+    pub(super) fn add_unreadable(&self, path: Vec<u8>) {
+        let (paths, count) = &mut *self.0.unreadable.lock();
+        *count += u64::from(!paths.contains(&path));
+        if paths.len() < MAX_UNREADABLE_PATHS {
+            paths.insert(path);
+        }
     }
 
     pub(super) fn add_notice(&self, notice: &str) {

@@ -16,6 +16,15 @@ const BEFORE_PREFIX: &str = "before-restore-";
 /// The name prefix of the temporary snapshot from which a failed restore is rolled back.
 const FAILED_PREFIX: &str = "failed-restore-";
 
+/// The options of [`Client::restore_snapshot_with`].
+#[derive(Debug, Clone, Copy, Default)]
+#[non_exhaustive]
+pub struct SnapshotRestoreOptions {
+    /// Leaves out the files that the snapshot has under a disabled, destroyed or unavailable encryption key, instead of refusing.
+    /// [`TransferProgress::unreadable`] lists them.
+    pub skips_unreadable: bool,
+}
+
 impl Client {
     /// Changes a directory back to one of its snapshots. Requires its owner. Unchanged files are not touched, and data is
     /// copied only where the encryption key has changed.
@@ -38,8 +47,18 @@ impl Client {
         snapshot: &Snapshot,
         progress: &TransferProgress,
     ) -> Result<Option<Snapshot>, Error> {
+        self.restore_snapshot_with(snapshot, SnapshotRestoreOptions::default(), progress).await
+    }
+
+    /// Like [`Self::restore_snapshot`], with options.
+    pub async fn restore_snapshot_with(
+        &self,
+        snapshot: &Snapshot,
+        options: SnapshotRestoreOptions,
+        progress: &TransferProgress,
+    ) -> Result<Option<Snapshot>, Error> {
         let path = self.snapshots(snapshot.directory).await?.map(|directory| directory.path).unwrap_or_default();
-        let restore = async |client: &Client| restore(client, snapshot, &path, progress).await;
+        let restore = async |client: &Client| restore(client, (snapshot, options), &path, progress).await;
         Box::pin(lock::with_lock(&self.verbatim(), snapshot.directory, &path, progress, restore)).await
     }
 }
@@ -76,7 +95,7 @@ pub(crate) async fn find_interrupted(client: &Client, directory: InodeId) -> Res
 #[boxed]
 async fn restore(
     client: &Client,
-    snapshot: &Snapshot,
+    (snapshot, options): (&Snapshot, SnapshotRestoreOptions),
     path: &[u8],
     progress: &TransferProgress,
 ) -> Result<Option<Snapshot>, Error> {
@@ -86,10 +105,10 @@ async fn restore(
         let bandwidth = &Bandwidth::default();
         let copier = ContentCopier { source: client, target: client, shares_blocks: true, bandwidth, progress };
         let undo_snapshot = timed_snapshot(client, snapshot.directory, BEFORE_PREFIX, None).await?;
-        let plan = checked_plan(copier, TransferPurpose::Restore, (&undo_snapshot, snapshot), path).await?;
+        let plan = checked_plan(copier, (TransferPurpose::Restore, options), (&undo_snapshot, snapshot), path).await?;
         delete_pending(client, directory.as_ref(), snapshot).await?;
         if let Err(error) = plan.apply().await {
-            if permits_rollback(&error) && undo_restore(copier, &undo_snapshot, path).await.is_ok() {
+            if permits_rollback(&error) && undo_restore(copier, (&undo_snapshot, options), path).await.is_ok() {
                 client.delete_snapshot(undo_snapshot.directory, &undo_snapshot.name).await?;
             }
             return Err(error);
@@ -109,12 +128,13 @@ async fn restore(
 #[boxed]
 pub(super) async fn checked_plan<'a>(
     copier: ContentCopier<'a>,
-    purpose: TransferPurpose,
+    (purpose, SnapshotRestoreOptions { skips_unreadable }): (TransferPurpose, SnapshotRestoreOptions),
     (current, target_snapshot): (&'a Snapshot, &'a Snapshot),
     path: &'a [u8],
 ) -> Result<TransferPlan<'a>, Error> {
     let plan_result = async {
         let plan = TransferPlan::new(copier, purpose, (Some(current), target_snapshot), (current, path)).await?;
+        let plan = TransferPlan { skips_unreadable, ..plan };
         plan.check().await.map(|()| plan)
     };
     let plan_result = plan_result.await;
@@ -139,12 +159,16 @@ async fn delete_pending(
     Ok(())
 }
 
-async fn undo_restore(copier: ContentCopier<'_>, undo_snapshot: &Snapshot, path: &[u8]) -> Result<(), Error> {
+async fn undo_restore(
+    copier: ContentCopier<'_>,
+    (undo_snapshot, options): (&Snapshot, SnapshotRestoreOptions),
+    path: &[u8],
+) -> Result<(), Error> {
     let failed_snapshot = timed_snapshot(copier.target, undo_snapshot.directory, FAILED_PREFIX, None).await?;
     let progress = &TransferProgress::default();
     let result = checked_plan(
         ContentCopier { progress, ..copier },
-        TransferPurpose::Restore,
+        (TransferPurpose::Restore, options),
         (&failed_snapshot, undo_snapshot),
         path,
     )

@@ -61,7 +61,10 @@ impl Transfer<'_> {
         let target = self.plan.copier.target;
         let place = paths::place_of(target, plan.base.directory, path).await?;
         if plan.purpose == TransferPurpose::Restore {
-            return target.seal_version(&place, None, true).await.map(drop);
+            return match target.seal_version(&place, None, true).await {
+                Err(error) if plan.is_about_skipped(&error) => Ok(()),
+                sealed => sealed.map(drop),
+            };
         }
         if plan.buckets.of_path(path).is_none() {
             return Ok(());

@@ -133,7 +133,11 @@ pub(super) async fn differs(
         if new.attributes.kind == Kind::File && changes(client, old).await? != changes(client, new).await? {
             return Ok(true);
         }
-        let new_xattrs = read_xattrs(client, &new.attributes).await?;
+        let new_xattrs = match read_xattrs(client, &new.attributes).await {
+            // A change of the properties advances the ctime, and a change of their key does not.
+            Err(error) if error.is_unusable_key() => return Ok(old.attributes.ctime != new.attributes.ctime),
+            new_xattrs => new_xattrs?,
+        };
         match read_xattrs(client, &old.attributes).await {
             // The properties of an object are encrypted. If the earlier ones are lost, the file is copied again.
             Err(error) if error.is_unusable_key() => Ok(true),
@@ -154,14 +158,14 @@ async fn changes(client: &Client, file: &InodeStatus) -> Result<u64, Error> {
     }
 }
 
-/// Returns whether the key of a file is disabled, destroyed or unavailable.
-pub(super) async fn has_unusable_key(client: &Client, file: &InodeStatus) -> Result<bool, Error> {
-    if file.encryption_key.is_none() {
-        return Ok(false);
+/// Returns the refusal of a file whose key is disabled, destroyed or unavailable.
+pub(super) async fn unusable_key(client: &Client, file: &InodeStatus) -> Result<Option<Error>, Error> {
+    if file.encryption_key.is_none() || file.attributes.kind != Kind::File {
+        return Ok(None);
     }
     match client.content_changes(file.attributes.inode).await {
-        Err(error) if error.is_unusable_key() => Ok(true),
+        Err(error) if error.is_unusable_key() => Ok(Some(error)),
         Err(error) if error.code() != Code::Denied => Err(error),
-        Ok(_) | Err(_) => Ok(false),
+        Ok(_) | Err(_) => Ok(None),
     }
 }

@@ -144,7 +144,7 @@ impl Transfer<'_> {
         };
         let result = match (pass, change) {
             (TransferPass::Detach, EntryChange { directory: Some(directory), before: Some(old), after }) => {
-                self.detach(directory, old, after.is_none()).await
+                self.detach(directory, old, after).await
             }
             (TransferPass::Detach, EntryChange { directory: None, before: Some(old), after: Some(new) })
                 if new.status.attributes.is_directory() =>
@@ -167,14 +167,22 @@ impl Transfer<'_> {
         result.map_err(|error| error.about(String::from_utf8_lossy(&subject)))
     }
 
-    async fn detach(&self, directory: InodeId, old: ChangedEntry, is_last_change: bool) -> Result<(), Error> {
+    async fn detach(&self, directory: InodeId, old: ChangedEntry, new: Option<ChangedEntry>) -> Result<(), Error> {
+        let plan = self.plan;
+        // A file keeps its name if the one that would replace it cannot be created.
+        if let Some(new) = new.as_ref().filter(|_| !old.status.attributes.is_directory())
+            && plan.skips(&new.status).await?
+            && plan.path_before(paths::live_inode(plan.copier.source, new.status.attributes.inode)?).await?.is_none()
+        {
+            return Ok(());
+        }
         let parent = self.target_directory(directory).await?;
         if old.status.attributes.is_directory() {
             self.has_detached_directory.store(true, Ordering::Relaxed);
             make_writable(self.plan.copier.target, &self.plan.in_base(&old.path).await?.attributes).await?;
         }
         self.staging.detach((parent, paths::name(paths::split(&old.path).1)?)).await?;
-        if is_last_change {
+        if new.is_none() {
             self.plan.copier.progress.add_entry();
         }
         Ok(())

@@ -184,7 +184,7 @@ impl<'a> Transfer<'a> {
         progress.add_entry();
         let has_links = !original.attributes.is_directory() && original.attributes.links > 1;
         let _linking = if has_links { Some(self.linking.lock().await) } else { None };
-        if self.reuse(original, place.clone()).await? {
+        if self.reuse(original, place.clone()).await? || self.plan.skips(original).await? {
             return Ok(None);
         }
         if original.attributes.is_directory() {
