@@ -42,6 +42,9 @@ pub trait LogStore: Send + Sync + 'static {
     /// Discards the entries up to and including `index`, whose term is `term`.
     fn truncate(&self, index: u64, term: u64) -> Result<(), LogError>;
 
+    /// Removes the bytes of all discarded entries from the storage, which may otherwise keep them indefinitely.
+    fn erase_discarded(&self) -> Result<(), LogError>;
+
     /// Durably discards all entries, so that the log continues after `index` with `term`. The vote is kept unless
     /// `term` is later. The operation is idempotent.
     fn reset(&self, index: u64, term: u64) -> Result<(), LogError>;

@@ -57,6 +57,10 @@ impl LogStore for FixedLog {
         Ok(())
     }
 
+    fn erase_discarded(&self) -> Result<(), LogError> {
+        Ok(())
+    }
+
     fn reset(&self, _: u64, _: u64) -> Result<(), LogError> {
         self.0.lock().clear();
         Ok(())

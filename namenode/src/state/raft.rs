@@ -110,6 +110,8 @@ pub(crate) enum RaftInput {
     Change(MembershipChange, ChangeCallback),
     /// Truncates the log as far as is safe.
     Truncate,
+    /// Erases the discarded entries of the log if these include this index, and then signals.
+    EraseLog(u64, tokio::sync::oneshot::Sender<()>),
     /// Signals that [`RaftProgress`] has advanced.
     Wake,
     /// Transfers leadership to this member or, with `None`, to the one with the longest log.
@@ -292,6 +294,12 @@ impl RaftHandle {
         }
         let failure = ChangeFailure::Lost(RaftRefusal::Unknown);
         tokio::time::timeout(CHANGE_TIMEOUT, receiver).await.ok().and_then(Result::ok).unwrap_or(Err(failure))
+    }
+
+    /// Removes the bytes of the discarded entries from the disk. Returns `false` unless the log is truncated up to `index`.
+    pub(crate) async fn erase_log(&self, index: u64) -> bool {
+        let (sender, erased) = tokio::sync::oneshot::channel();
+        self.inputs.try_send(RaftInput::EraseLog(index, sender)).is_ok() && erased.await.is_ok()
     }
 
     /// Requests that the log be truncated as far as is safe.

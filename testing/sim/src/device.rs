@@ -164,6 +164,10 @@ impl LogStore for LogDevice {
         Ok(())
     }
 
+    fn erase_discarded(&self) -> Result<(), LogError> {
+        Ok(())
+    }
+
     fn reset(&self, index: u64, term: u64) -> Result<(), LogError> {
         self.write(LogDeviceRecord::Reset { index, term });
         self.sync();

@@ -187,6 +187,7 @@ impl RaftDriver {
                 let roster = &self.channels.roster;
                 self.core.truncate_now(self.stage_progress(), |node| roster.persisted(node));
             }
+            RaftInput::EraseLog(index, erased) => return self.send_to_log(LogTask::Erase { index, erased }).is_ok(),
             RaftInput::Wake => {}
             RaftInput::Transfer(to) => self.core.transfer(self.clock.now(), to),
             RaftInput::Stop => return false,

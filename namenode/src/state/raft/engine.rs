@@ -5,11 +5,12 @@
 //! 2. The entries are contiguous from the truncation point to the last index.
 //! 3. An opened log has only entries that are on the disk, and a failed read discards none.
 
+use std::ops::Deref;
 use std::path::Path;
 use std::sync::Arc;
 
 use consensus::{LogAppend, LogContents, LogError, LogStore};
-use nonpoison::{Mutex, MutexGuard};
+use nonpoison::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
 use raft::eraftpb::{Entry, HardState};
 use raft_engine::env::DefaultFileSystem;
 use raft_engine::{Command, Config, Engine, LogBatch, MessageExt, ReadableSize, RecoveryMode};
@@ -23,14 +24,16 @@ const HARD_STATE: &[u8] = b"hard_state";
 const TRUNCATED: &[u8] = b"truncated";
 
 pub(crate) struct EngineLog {
-    engine: Engine<LogFileSystem>,
+    /// `None` only while it is reopened under the write lock, or after that has failed.
+    engine: RwLock<Option<Engine<LogFileSystem>>>,
+    config: Config,
     /// The watermark. Only the log thread writes it, but the shared log needs a lock.
     watermark: Mutex<WatermarkFile>,
 }
 
 impl std::fmt::Debug for EngineLog {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("EngineLog").field("path", &self.engine.path()).finish_non_exhaustive()
+        f.debug_struct("EngineLog").field("path", &self.config.dir).finish_non_exhaustive()
     }
 }
 
@@ -46,6 +49,25 @@ impl MessageExt for EntryCodec {
 
 fn engine_error(action: &'static str) -> impl FnOnce(raft_engine::Error) -> LogError {
     move |error| LogError::Engine { action, reason: error.to_string() }
+}
+
+fn open_engine(config: Config) -> Result<Engine<LogFileSystem>, LogError> {
+    Engine::open_with_file_system(config, Arc::new(LogFileSystem::new(DefaultFileSystem))).map_err(engine_error("open"))
+}
+
+/// Keeps the engine open.
+struct EngineGuard<'a>(RwLockReadGuard<'a, Option<Engine<LogFileSystem>>>);
+
+impl Deref for EngineGuard<'_> {
+    type Target = Engine<LogFileSystem>;
+
+    fn deref(&self) -> &Self::Target {
+        self.0.as_ref().expect("a guard is made only of an open engine")
+    }
+}
+
+fn closed() -> LogError {
+    LogError::Engine { action: "be used", reason: "it could not be reopened".to_owned() }
 }
 
 impl EngineLog {
@@ -66,12 +88,16 @@ impl EngineLog {
             ..Config::default()
         };
         log_files::sync_and_evict(&entries).map_err(open_error)?;
-        let file_system = Arc::new(LogFileSystem::new(DefaultFileSystem));
-        let engine = Engine::open_with_file_system(config, file_system).map_err(engine_error("open"))?;
+        let engine = RwLock::new(Some(open_engine(config.clone())?));
         // The engine syncs its directory when it rotates a file, but not when it creates the first ones.
         std::fs::File::open(&entries).and_then(|entries| entries.sync_all()).map_err(open_error)?;
         let watermark = Mutex::new(WatermarkFile::open(&dir.join("watermark"))?);
-        Ok(Self { engine, watermark })
+        Ok(Self { engine, config, watermark })
+    }
+
+    /// Hold one guard at a time: a second one would wait for a writer that waits for the first.
+    fn engine(&self) -> Result<EngineGuard<'_>, LogError> {
+        Some(self.engine.read()).filter(|engine| engine.is_some()).map(EngineGuard).ok_or_else(closed)
     }
 
     fn watermark(&self) -> MutexGuard<'_, WatermarkFile> {
@@ -79,7 +105,7 @@ impl EngineLog {
     }
 
     fn truncation_point(&self) -> Result<(u64, u64), LogError> {
-        let Some(bytes) = self.engine.get(GROUP, TRUNCATED) else { return Ok((0, 0)) };
+        let Some(bytes) = self.engine()?.get(GROUP, TRUNCATED) else { return Ok((0, 0)) };
         let bytes: [u8; 16] =
             bytes.try_into().map_err(|_| LogError::Damaged("the truncation mark is not 16 bytes".to_owned()))?;
         let read_u64 = |half: &[u8]| u64::from_be_bytes(half.try_into().expect("8 of 16 bytes"));
@@ -89,9 +115,12 @@ impl EngineLog {
 
 impl LogStore for EngineLog {
     fn contents(&self) -> Result<LogContents, LogError> {
-        let hard_state: Option<HardState> = self.engine.get_message(GROUP, HARD_STATE).map_err(engine_error("read"))?;
+        let hard_state: Option<HardState> =
+            self.engine()?.get_message(GROUP, HARD_STATE).map_err(engine_error("read"))?;
         let truncated = self.truncation_point()?;
-        let last = match (self.engine.first_index(GROUP), self.engine.last_index(GROUP)) {
+        let first = self.engine()?.first_index(GROUP);
+        let last = self.engine()?.last_index(GROUP);
+        let last = match (first, last) {
             (Some(first), Some(last)) => {
                 // There must be no gap after the truncation point (invariant 2).
                 if first > truncated.0 + 1 || last < truncated.0 {
@@ -121,7 +150,7 @@ impl LogStore for EngineLog {
     fn entries(&self, low: u64, high: u64, budget: u64) -> Result<Vec<Entry>, LogError> {
         let mut entries = Vec::new();
         let budget = usize::try_from(budget).unwrap_or(usize::MAX);
-        self.engine
+        self.engine()?
             .fetch_entries_to::<EntryCodec>(GROUP, low, high, Some(budget), &mut entries)
             .map_err(engine_error("read"))?;
         Ok(entries)
@@ -133,7 +162,7 @@ impl LogStore for EngineLog {
         if let Some(hard_state) = &append.hard_state {
             batch.put_message(GROUP, HARD_STATE.to_vec(), hard_state).map_err(engine_error("store the vote"))?;
         }
-        let bytes = self.engine.write(&mut batch, true).map_err(engine_error("write"))?;
+        let bytes = self.engine()?.write(&mut batch, true).map_err(engine_error("write"))?;
         self.watermark().raise(&append.entries, append.hard_state.as_ref())?;
         Ok(bytes as u64)
     }
@@ -143,14 +172,28 @@ impl LogStore for EngineLog {
         let truncation_point = [index.to_be_bytes(), term.to_be_bytes()].concat();
         batch.put(GROUP, TRUNCATED.to_vec(), truncation_point).map_err(engine_error("store the truncation mark"))?;
         batch.add_command(GROUP, Command::Compact { index: index + 1 });
-        self.engine.write(&mut batch, true).map_err(engine_error("write"))?;
-        self.engine.purge_expired_files().map_err(engine_error("purge"))?;
+        self.engine()?.write(&mut batch, true).map_err(engine_error("write"))?;
+        self.engine()?.purge_expired_files().map_err(engine_error("purge"))?;
         Ok(())
+    }
+
+    fn erase_discarded(&self) -> Result<(), LogError> {
+        let mut slot = self.engine.write();
+        let engine = slot.take().ok_or_else(closed)?;
+        engine.purge_manager().must_rewrite_append_queue(None, None);
+        engine.purge_manager().must_rewrite_rewrite_queue();
+        // The engine keeps old files for reuse, and its current file may be one, with old entries behind its end. It cuts those
+        // off when it closes, and deletes the other files when it opens without reuse.
+        drop(engine);
+        drop(open_engine(Config { enable_log_recycle: false, ..self.config.clone() })?);
+        *slot = Some(open_engine(self.config.clone())?);
+        let synced = std::fs::File::open(&self.config.dir).and_then(|entries| entries.sync_all());
+        synced.map_err(|error| LogError::Engine { action: "be synced", reason: error.to_string() })
     }
 
     fn reset(&self, index: u64, term: u64) -> Result<(), LogError> {
         let mut batch = LogBatch::with_capacity(4);
-        let last = self.engine.last_index(GROUP);
+        let last = self.engine()?.last_index(GROUP);
         if last.is_some_and(|last| last >= index) {
             // Entries after `index` may be from another leader. Appending a placeholder discards them, and the
             // compaction below removes the placeholder.
@@ -158,7 +201,7 @@ impl LogStore for EngineLog {
             batch.add_entries::<EntryCodec>(GROUP, &[entry]).map_err(engine_error("be reset"))?;
         }
         let mut hard_state: HardState =
-            self.engine.get_message(GROUP, HARD_STATE).map_err(engine_error("read"))?.unwrap_or_default();
+            self.engine()?.get_message(GROUP, HARD_STATE).map_err(engine_error("read"))?.unwrap_or_default();
         if hard_state.term < term {
             // This member cannot have voted in that term, or the term would be stored.
             hard_state.term = term;
@@ -169,8 +212,8 @@ impl LogStore for EngineLog {
         let truncation_point = [index.to_be_bytes(), term.to_be_bytes()].concat();
         batch.put(GROUP, TRUNCATED.to_vec(), truncation_point).map_err(engine_error("store the truncation mark"))?;
         batch.add_command(GROUP, Command::Compact { index: index + 1 });
-        self.engine.write(&mut batch, true).map_err(engine_error("be reset"))?;
-        self.engine.purge_expired_files().map_err(engine_error("purge"))?;
+        self.engine()?.write(&mut batch, true).map_err(engine_error("be reset"))?;
+        self.engine()?.purge_expired_files().map_err(engine_error("purge"))?;
         self.watermark().reset(index, term, &hard_state)
     }
 }
@@ -266,6 +309,32 @@ mod tests {
         assert_eq!(log.contents().map(|contents| (contents.truncated, contents.last)), Ok(((2, 1), 3)));
         log.truncate(3, 1).expect("truncated");
         assert_eq!(log.contents().map(|contents| (contents.truncated, contents.last)), Ok(((3, 1), 3)));
+    }
+
+    #[test]
+    fn erasure_leaves_only_live_entries_in_the_files() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let is_stored = |text: &str| {
+            let files = fs::read_dir(dir.path().join("entries")).expect("readable");
+            files
+                .map(|file| fs::read(file.expect("readable").path()).expect("readable"))
+                .any(|bytes| bytes.windows(text.len()).any(|window| window == text.as_bytes()))
+        };
+        let log = EngineLog::open(dir.path()).expect("opened");
+        append(&log, &[entry(1, 1, "first secret"), entry(2, 1, "second secret"), entry(3, 1, "kept")]);
+        // The first erasure moves the second entry to another kind of file.
+        for (index, text) in [(1, "first secret"), (2, "second secret")] {
+            log.truncate(index, 1).expect("truncated");
+            assert!(is_stored(text));
+            log.erase_discarded().expect("erased");
+            assert!(!is_stored(text));
+        }
+        append(&log, &[entry(4, 1, "new")]);
+        drop(log);
+        let log = EngineLog::open(dir.path()).expect("opened");
+        let contents = log.contents().expect("intact");
+        assert_eq!((contents.hard_state.vote, contents.truncated, contents.last), (2, (2, 1), 4));
+        assert_eq!(log.entries(3, 5, u64::MAX), Ok(vec![entry(3, 1, "kept"), entry(4, 1, "new")]));
     }
 
     /// Checks invariant 1.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use consensus::{LogStore, LogWrite, LogWriteBatch};
+use consensus::{LogError, LogStore, LogWrite, LogWriteBatch};
 use crossbeam_channel::Sender as SignalSender;
 
 use super::watchdog::DiskActivity;
@@ -24,6 +24,11 @@ pub(super) enum LogTask {
         index: u64,
         term: u64,
     },
+    /// Erases the discarded entries if these include `index`, and then signals. Otherwise it drops the sender.
+    Erase {
+        index: u64,
+        erased: tokio::sync::oneshot::Sender<()>,
+    },
     /// Signals when all earlier tasks are done.
     Barrier(SignalSender<()>),
 }
@@ -43,31 +48,34 @@ impl LogWriter {
         while let Ok(task) = self.tasks.recv() {
             let mut task = Some(task);
             let mut batch = LogWriteBatch::default();
-            let mut truncate = None;
-            let mut barrier = None;
-            while let Some(next) = task {
-                match next {
-                    LogTask::Write(write) => batch.add(write),
-                    LogTask::Truncate { index, term } => {
-                        truncate = Some((index, term));
-                        break;
-                    }
-                    LogTask::Barrier(sender) => {
-                        barrier = Some(sender);
-                        break;
-                    }
-                }
+            while let Some(LogTask::Write(write)) = task {
+                batch.add(write);
                 task = if batch.bytes < MERGE_BYTES { self.tasks.try_recv().ok() } else { None };
             }
             self.write(batch);
-            if let Some((index, term)) = truncate {
+            if let Some(Err(error)) = task.map(|task| self.maintain(task)) {
+                self.failures.abort("log thread", error);
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs the task that has ended a batch of writes. A sender fails if its caller has ended.
+    fn maintain(&self, task: LogTask) -> Result<(), LogError> {
+        match task {
+            LogTask::Write(_) => unreachable!("writes are merged"),
+            LogTask::Truncate { index, term } => {
                 let _write = self.disk.log.begin();
-                if let Err(error) = self.log.truncate(index, term) {
-                    self.failures.abort("log thread", error);
+                self.log.truncate(index, term)?;
+            }
+            LogTask::Erase { index, erased } => {
+                let _write = self.disk.log.begin();
+                if self.log.contents()?.truncated.0 >= index {
+                    self.log.erase_discarded()?;
+                    let _ = erased.send(());
                 }
             }
-            if let Some(sender) = barrier {
-                // The raft thread may have ended.
+            LogTask::Barrier(sender) => {
                 let _ = sender.send(());
             }
         }

@@ -53,6 +53,10 @@ impl LogStore for GatedLog {
         Ok(())
     }
 
+    fn erase_discarded(&self) -> Result<(), LogError> {
+        Ok(())
+    }
+
     fn reset(&self, _: u64, _: u64) -> Result<(), LogError> {
         Ok(())
     }
