@@ -70,6 +70,7 @@ pub use admin::incidents::{Incident, IncidentKind};
 pub use admin::jobs::{
     Background, BackgroundTask, HeldBlock, HoldReason, Job, JobAction, JobPlan, JobState, StandingJob, TaskPause,
 };
+pub use admin::key_uses::{EncryptionKeyInventory, EncryptionKeyUse, EncryptionKeyUseKind};
 pub use admin::named_keys::{
     ChangedEncryptionKey, EncryptionKey, EncryptionKeyChange, EncryptionKeyChoosers, EncryptionKeyState,
     EncryptionKeyUses, RewrappedKeys,

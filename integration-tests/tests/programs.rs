@@ -280,6 +280,11 @@ fn encryption_keys() -> Result<()> {
 }
 
 #[test]
+fn encryption_erasure() -> Result<()> {
+    run("encryption/run.sh erasure", &[])
+}
+
+#[test]
 fn encryption_vault() -> Result<()> {
     run("encryption/run.sh vault", &[])
 }

@@ -28,6 +28,7 @@ pub(crate) mod parts;
 mod peer;
 mod peers;
 mod policies;
+mod purge;
 mod ranking;
 mod reencryption;
 mod refusals;

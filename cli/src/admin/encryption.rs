@@ -1,18 +1,22 @@
 //! `ashlar admin encryption`: manages the named keys of encryption at rest.
 
+mod erasure;
+mod uses;
+
 use client::{
-    Admin, ChangedEncryptionKey, Config, EncryptionKey, EncryptionKeyChange, EncryptionKeyChoosers, EncryptionKeyState,
-    RewrappedKeys,
+    Admin, ChangedEncryptionKey, Config, EncryptionKey, EncryptionKeyChange, EncryptionKeyChoosers, RewrappedKeys,
 };
 use serde::Serialize;
-use types::{ByteSize, NodeId};
+use types::NodeId;
 
 use super::admin;
 use crate::base::accounts;
-use crate::base::confirm::confirm;
 use crate::base::exit::{CliError, print_error};
 use crate::base::output::{Align, CommandOutput, Table, count, local_minutes, print_lines, rfc3339};
 use crate::cluster::session;
+
+/// The advice after a change that leaves old secrets in the files of the namenodes.
+const PURGE_ADVICE: &str = "to erase the old copies on the namenodes, run: ashlar admin purge-state";
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -40,6 +44,14 @@ enum EncryptionCommand {
         #[arg(long)]
         json: bool,
     },
+    /// List everything that needs a key, with the versions that it needs
+    Uses {
+        /// Name of the key
+        name: String,
+        /// Print a JSON array with one use per line
+        #[arg(long)]
+        json: bool,
+    },
     /// Replace the users who may choose a key; without a flag, only superusers may
     Allow {
         /// Name of the key
@@ -51,6 +63,20 @@ enum EncryptionCommand {
     Rotate {
         /// Name of the key
         name: String,
+    },
+    /// Delete the old versions of a key, if nothing needs them
+    Retire {
+        /// Name of the key
+        name: String,
+        /// The lowest version that stays
+        #[arg(long, value_name = "VERSION", value_parser = clap::value_parser!(u32).range(2..))]
+        below: u32,
+        /// Delete them even if that makes content permanently unreadable
+        #[arg(long)]
+        force: bool,
+        /// Do not ask for confirmation
+        #[arg(long, short)]
+        yes: bool,
     },
     /// Wrap all keys with the current master key, so that previous ones can be retired
     Rewrap,
@@ -68,6 +94,9 @@ enum EncryptionCommand {
     Destroy {
         /// Name of the key
         name: String,
+        /// Refuse while anything but snapshots and the trash needs the key
+        #[arg(long)]
+        if_unused: bool,
         /// Do not ask for confirmation
         #[arg(long, short)]
         yes: bool,
@@ -111,6 +140,7 @@ struct EncryptionKeyView {
     id: u32,
     state: &'static str,
     version: Option<u32>,
+    first_version: Option<u32>,
     created: String,
     everyone: bool,
     uids: Vec<u32>,
@@ -129,6 +159,7 @@ impl EncryptionKeyView {
             id,
             state: state.name(),
             version,
+            first_version: version.map(|_| key.first_version),
             created: rfc3339(created),
             everyone,
             uids,
@@ -143,6 +174,9 @@ pub(crate) async fn run(config: Config, args: EncryptionArgs) -> Result<(), CliE
     let admin = admin(&config);
     let (name, change) = match args.command {
         EncryptionCommand::Ls { json } => return list(config, json).await,
+        EncryptionCommand::Uses { name, json } => {
+            return session::until_interrupted(uses::list(&admin, &name, json)).await;
+        }
         EncryptionCommand::Rewrap => return session::until_interrupted(rewrap(&admin)).await,
         EncryptionCommand::Create { name, choosers } => {
             (name, EncryptionKeyChange::Create(choosers.resolve(config).await?))
@@ -153,9 +187,13 @@ pub(crate) async fn run(config: Config, args: EncryptionArgs) -> Result<(), CliE
         EncryptionCommand::Rotate { name } => (name, EncryptionKeyChange::Rotate),
         EncryptionCommand::Disable { name } => (name, EncryptionKeyChange::Disable),
         EncryptionCommand::Enable { name } => (name, EncryptionKeyChange::Enable),
-        EncryptionCommand::Destroy { name, yes } => {
-            confirm_destruction(&admin, &name, yes).await?;
-            (name, EncryptionKeyChange::Destroy)
+        EncryptionCommand::Destroy { name, if_unused, yes } => {
+            erasure::confirm_destruction(&admin, &name, if_unused, yes).await?;
+            (name, if if_unused { EncryptionKeyChange::DestroyIfUnused } else { EncryptionKeyChange::Destroy })
+        }
+        EncryptionCommand::Retire { name, below, force, yes } => {
+            erasure::confirm_retirement(&admin, (&name, below), force, yes).await?;
+            (name, EncryptionKeyChange::Retire { below, force })
         }
     };
     session::until_interrupted(apply(&admin, &name, change)).await
@@ -168,8 +206,16 @@ async fn apply(admin: &Admin, name: &str, change: EncryptionKeyChange) -> Result
         EncryptionKeyChange::Create(_) => format!("is created; it may be chosen by {}", describe(&key.choosers)),
         EncryptionKeyChange::Allow(_) => format!("may be chosen by {}", describe(&key.choosers)),
         EncryptionKeyChange::Rotate => format!("uses version {} for new content", key.version.unwrap_or_default()),
-        EncryptionKeyChange::Destroy => {
-            "is destroyed; earlier backups still contain it, under their master key".to_owned()
+        EncryptionKeyChange::Destroy | EncryptionKeyChange::DestroyIfUnused => {
+            print(format!(
+                "encryption key {name} is destroyed; earlier backups still contain it, under their master key"
+            ))?;
+            return print(PURGE_ADVICE.to_owned());
+        }
+        EncryptionKeyChange::Retire { .. } => {
+            let first = key.first_version;
+            print(format!("encryption key {name} has no version below {first}; earlier backups still contain those"))?;
+            return print(PURGE_ADVICE.to_owned());
         }
         _ => format!("is {}", key.state.name()),
     };
@@ -183,34 +229,8 @@ async fn rewrap(admin: &Admin) -> Result<(), CliError> {
         "{} wrapped with the master key {master_key}",
         count(versions, "key version is", "key versions are")
     ))?;
-    print("earlier backups still need the previous master key; make a new one before you discard it".to_owned())
-}
-
-/// Shows the uses of a key, and fails unless it may be destroyed and the user agrees.
-async fn confirm_destruction(admin: &Admin, name: &str, yes: bool) -> Result<(), CliError> {
-    let uses = admin.encryption_key_uses(name).await?;
-    print(format!(
-        "encryption key {name} is used by {}, {} and {}, with {} in {}",
-        count(uses.files, "file", "files"),
-        count(uses.directories, "directory", "directories"),
-        count(uses.uploads, "upload", "uploads"),
-        ByteSize::new(uses.bytes).human(),
-        count(uses.blocks, "block", "blocks"),
-    ))?;
-    if yes {
-        return Ok(());
-    }
-    // The leader checks both conditions. They are checked here too, so that no user confirms in vain.
-    if admin.encryption_keys().await?.iter().any(|key| key.name == name && key.state == EncryptionKeyState::Enabled) {
-        return Err(CliError::Failed(format!(
-            "{name} is enabled; disable it first: ashlar admin encryption disable {name}"
-        )));
-    }
-    if uses.locked_versions > 0 {
-        let versions = count(uses.locked_versions, "version", "versions");
-        return Err(CliError::Failed(format!("object lock retains {versions} under the encryption key {name}")));
-    }
-    confirm(&format!("destroying {name} makes its content permanently unreadable"), "the key is not destroyed")
+    print("earlier backups still need the previous master key; make a new one before you discard it".to_owned())?;
+    print(PURGE_ADVICE.to_owned())
 }
 
 async fn list(config: Config, json: bool) -> Result<(), CliError> {

@@ -18,6 +18,7 @@ mod key;
 mod nodes;
 mod ok_to_stop;
 mod policy;
+mod purge_state;
 mod raft;
 mod reclaim;
 mod report;
@@ -100,6 +101,8 @@ enum AdminCommand {
     Class(class::ClassArgs),
     /// Create, rotate, disable and destroy the keys of encryption at rest
     Encryption(encryption::EncryptionArgs),
+    /// Erase destroyed keys and replaced plaintext from the files of the namenodes
+    PurgeState(purge_state::PurgeStateArgs),
     /// Enter or leave read-only safe mode
     Safemode(safemode::SafemodeArgs),
     /// Set the time of the cluster back, after most clocks were ahead together
@@ -183,6 +186,7 @@ async fn run_without_session(config: Config, command: AdminCommand) -> Result<()
         AdminCommand::Maintenance(args) => service::maintenance(config, args).await,
         AdminCommand::Job(args) => job::run(config, args).await,
         AdminCommand::Class(args) => class::run(config, args).await,
+        AdminCommand::PurgeState(args) => purge_state::run(config, args).await,
         AdminCommand::Safemode(args) => safemode::run(config, args).await,
         AdminCommand::RewindTime(args) => rewind_time::run(config, args).await,
         AdminCommand::Undelete(_)

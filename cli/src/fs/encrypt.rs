@@ -103,12 +103,14 @@ impl TreeEncryptor {
         let mut keyless_files = 0;
         let mut rekeyed_files = 0;
         let mut has_keys = false;
+        let mut has_changes = false;
         while let Some(report) = work.next().await.map_err(interrupted)? {
             self.progress.bytes(usize::try_from(report.rewritten_bytes).unwrap_or(usize::MAX));
             (0..report.changed_files).for_each(|_| self.progress.file_done());
             (0..report.current_files).for_each(|_| self.progress.up_to_date());
             keyless_files += report.keyless_files;
             rekeyed_files += report.rekeyed_files;
+            has_changes |= report.changed_files > 0;
             has_keys |= report.changed_files > 0 || report.current_files > 0 || !report.skipped.is_empty();
             for file in report.skipped {
                 let path = String::from_utf8_lossy(&file.path);
@@ -118,6 +120,11 @@ impl TreeEncryptor {
         }
         if rekeyed_files > 0 {
             self.notes.push(format!("{path}: {} another key", count(rekeyed_files, "file got", "files got")));
+        }
+        if has_changes {
+            self.notes.push(format!(
+                "{path}: old copies of small files remain on the namenodes until `ashlar admin purge-state`"
+            ));
         }
         if keyless_files > 0 && !has_keys {
             return self.refuse(root, "no key applies; use --key, or `ashlar admin policy set key NAME --path DIR`");

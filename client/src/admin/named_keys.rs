@@ -4,7 +4,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::time::{Duration, SystemTime};
 
 use proto::v1;
-use proto::v1::change_named_key_request::{Change, Rotate};
+use proto::v1::change_named_key_request::{Change, DestroyIfUnused, Retire, Rotate};
 use types::{NodeId, Timestamp};
 
 use crate::admin::{Admin, LEADER_TIMEOUT, fault_from_status, with_timeout};
@@ -28,6 +28,8 @@ pub struct EncryptionKey {
     pub state: EncryptionKeyState,
     /// The version for new content, from 1, or `None` if the key is destroyed.
     pub version: Option<u32>,
+    /// The oldest version. It is 1 unless versions were retired.
+    pub first_version: u32,
     /// The users who may choose the key.
     pub choosers: EncryptionKeyChoosers,
     /// The time of its creation.
@@ -88,6 +90,15 @@ pub enum EncryptionKeyChange {
     Enable,
     /// Deletes the secrets of a disabled key. It is refused while object lock retains content under the key.
     Destroy,
+    /// Like `Destroy`, but refused while a [live](crate::EncryptionKeyUseKind::is_live) use remains.
+    DestroyIfUnused,
+    /// Deletes the secrets of old versions. It is refused while object lock retains content under one. Requires cluster level 5.
+    Retire {
+        /// The lowest version that stays.
+        below: u32,
+        /// Whether content under the deleted versions is erased. Otherwise any such content, even in a snapshot, is a refusal.
+        force: bool,
+    },
 }
 
 /// The result of [`Admin::change_encryption_key`].
@@ -157,6 +168,12 @@ impl Admin {
             EncryptionKeyChange::Disable => ("disable", state(v1::NamedKeyState::Disabled), LEADER_TIMEOUT),
             EncryptionKeyChange::Enable => ("enable", state(v1::NamedKeyState::Enabled), LEADER_TIMEOUT),
             EncryptionKeyChange::Destroy => ("destroy", state(v1::NamedKeyState::Destroyed), SCAN_TIMEOUT),
+            EncryptionKeyChange::DestroyIfUnused => {
+                ("destroy", Change::DestroyIfUnused(DestroyIfUnused {}), SCAN_TIMEOUT)
+            }
+            EncryptionKeyChange::Retire { below, force } => {
+                ("retire versions of", Change::Retire(Retire { below, force }), SCAN_TIMEOUT)
+            }
         };
         let token = RandomState::new().hash_one(SystemTime::now());
         let request = v1::ChangeNamedKeyRequest {
@@ -208,9 +225,13 @@ impl Admin {
         });
         let reply =
             reply.await.map_err(|fault| Error::new("count the uses of", format!("encryption key {name}"), fault))?;
-        let v1::CountKeyUsesReply { files, blocks, bytes, directories, uploads, locked_versions } = reply.into_inner();
-        Ok(EncryptionKeyUses { files, blocks, bytes, directories, uploads, locked_versions })
+        Ok(decode_totals(reply.into_inner()))
     }
+}
+
+pub(super) const fn decode_totals(wire: v1::CountKeyUsesReply) -> EncryptionKeyUses {
+    let v1::CountKeyUsesReply { files, blocks, bytes, directories, uploads, locked_versions } = wire;
+    EncryptionKeyUses { files, blocks, bytes, directories, uploads, locked_versions }
 }
 
 fn decode_key(wire: v1::NamedKey) -> Result<EncryptionKey, Fault> {
@@ -220,7 +241,8 @@ fn decode_key(wire: v1::NamedKey) -> Result<EncryptionKey, Fault> {
         v1::NamedKeyState::Destroyed => EncryptionKeyState::Destroyed,
         v1::NamedKeyState::Unspecified => return Err(protocol_fault("an encryption key has an unknown state")),
     };
-    let v1::NamedKey { id, name, version, choosers, created, master_keys, master_key_versions, .. } = wire;
+    let v1::NamedKey { id, name, version, first_version, choosers, created, master_keys, master_key_versions, .. } =
+        wire;
     let master_key_versions = if master_key_versions.is_empty() { master_keys.clone() } else { master_key_versions };
     let v1::KeyChoosers { everyone, uids, gids } = choosers.unwrap_or_default();
     let choosers = EncryptionKeyChoosers { everyone, uids, gids };
@@ -229,6 +251,7 @@ fn decode_key(wire: v1::NamedKey) -> Result<EncryptionKey, Fault> {
         name,
         state,
         version,
+        first_version: first_version.unwrap_or(1),
         choosers,
         created: Timestamp::from_nanos(created),
         master_keys,

@@ -271,9 +271,25 @@ impl v1::admin_server::Admin for AdminService {
         super::named_keys::count_uses(&self.0, &request.get_ref().name).await.map(Response::new)
     }
 
+    type ListKeyUsesStream = super::named_keys::KeyUseBatches;
+
+    async fn list_key_uses(
+        &self,
+        request: Request<v1::ListKeyUsesRequest>,
+    ) -> Result<Response<Self::ListKeyUsesStream>, Status> {
+        super::named_keys::list_uses(&self.0, &request.get_ref().name).map(Response::new)
+    }
+
     async fn probe_keys(&self, _: Request<v1::ProbeKeysRequest>) -> Result<Response<v1::ProbeKeysReply>, Status> {
         let problem = self.0.keyring.probe().await.err().map(|error| error.to_string()).unwrap_or_default();
         Ok(Response::new(v1::ProbeKeysReply { problem }))
+    }
+
+    async fn purge_state(
+        &self,
+        request: Request<v1::PurgeStateRequest>,
+    ) -> Result<Response<v1::PurgeStateReply>, Status> {
+        super::purge::serve(&self.0, request).await.map(Response::new)
     }
 
     async fn upgrade(&self, _: Request<v1::UpgradeRequest>) -> Result<Response<v1::UpgradeReply>, Status> {

@@ -1,5 +1,6 @@
 //! The operator's requests for encryption keys.
 
+mod erasure;
 mod messages;
 mod preparation;
 mod uses;
@@ -9,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use namespace::command::{SetKeyChoosers, SetKeyState};
-use namespace::named_key::{self, KeyChoosers, NamedKeyRow, NamedKeyState};
+use namespace::named_key::{self, KeyChoosers, NamedKeyRow};
 use proto::v1;
 use tokio::sync::SemaphorePermit;
 use tonic::{Request, Status};
@@ -17,7 +18,7 @@ use tracing::{info, warn};
 
 use self::messages::KeyChange;
 pub(super) use self::preparation::prepare;
-pub(super) use self::uses::count_uses;
+pub(super) use self::uses::{KeyUseBatches, count_uses, list_uses};
 use super::classes::invalid;
 use super::peer::RpcPeer;
 use super::{ServiceContext, jobs};
@@ -93,7 +94,12 @@ async fn apply_change(
     let command = match change {
         KeyChange::Create(choosers) => return wrapping::create(service, name, choosers, token).await,
         KeyChange::Rotate => return wrapping::rotate(service, name, token).await,
-        KeyChange::State(NamedKeyState::Destroyed) => return uses::destroy(service, name).await.map(|()| Vec::new()),
+        KeyChange::Destroy { if_unused } => {
+            return erasure::destroy(service, name, if_unused).await.map(|()| Vec::new());
+        }
+        KeyChange::Retire { below, force } => {
+            return erasure::retire(service, name, below, force).await.map(|()| Vec::new());
+        }
         // These wait neither for the key service nor for the end of safe mode.
         KeyChange::State(state) => SetKeyState { key: find(service, name)?.id, state, revision: None }.into(),
         KeyChange::Allow(choosers) => SetKeyChoosers { key: find(service, name)?.id, choosers }.into(),

@@ -12,6 +12,7 @@
 
 mod bounded;
 mod copy;
+mod purge;
 mod recent;
 mod scan;
 #[cfg(test)]

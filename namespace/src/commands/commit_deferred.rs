@@ -22,7 +22,7 @@ use crate::model::{
 };
 use crate::rules::request_cipher::RequestCipher;
 use crate::rules::transaction::Transaction;
-use crate::rules::{accounting, delegations, disabled_holders, events, file_keys, protection, quota};
+use crate::rules::{accounting, delegations, disabled_holders, events, file_keys, key_access, protection, quota};
 
 /// Applies changes that the holder of delegations has already acknowledged, in their order, up to the first one that is refused.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -109,6 +109,10 @@ impl Operation for CommitDeferred {
 
     fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
         let session = txn.require_session()?;
+        // The refusal of a single change would lose it, so the whole command is repeated.
+        let ciphers = self.changes.iter().filter_map(|change| RequestCipher::new(change.encryption).get());
+        let versions: BTreeMap<_, _> = ciphers.map(|cipher| ((cipher.key, cipher.version), cipher)).collect();
+        versions.into_values().try_for_each(|cipher| key_access::check_open_version(&txn.rows, cipher))?;
         let mut holder = delegations::of_session(&txn.rows, session)?;
         holder.skip_to(self.next_inode);
         let mut coverage_by_directory = BTreeMap::new();

@@ -57,6 +57,8 @@ impl Operation for CreateNamedKey {
             choosers,
             created: txn.now,
             revision: None,
+            min_version: None,
+            first_version: None,
         };
         txn.put(key::named_key(id), &row);
         txn.put(key::key_version(id, 1), &KeyVersionRow { wrapped, token });

@@ -49,6 +49,7 @@ impl Operation for SetFileKey {
         let (location, mut row) =
             resolve::find_inode(&txn.rows, txn.caller, &PathRef { base: inode, path: Vec::new() })?;
         key_access::check_enabled(&NamedKeyRow::load(&txn.rows, self.cipher.key)?)?;
+        key_access::check_open_version(&txn.rows, self.cipher)?;
         if let Some(holder) = open_for_writing::writing_session(&txn.rows, &row)? {
             return Err(Error::LeaseHeld { place, holder, soft_limit: None }.into());
         }

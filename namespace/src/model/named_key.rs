@@ -40,9 +40,15 @@ pub struct NamedKeyRow {
     pub choosers: KeyChoosers,
     #[n(5)]
     pub created: Timestamp,
-    /// Counts the changes of the state, and the object locks that were set while the key was disabled; absent rather than zero.
+    /// Counts the changes of the state, and the object locks that were set while the key was disabled or being retired; absent rather than zero.
     #[n(6)]
     pub(crate) revision: Option<u64>,
+    /// The lowest version under which a command may store new content. Needs level 5.
+    #[n(7)]
+    pub min_version: Option<u32>,
+    /// The lowest version that exists, if earlier ones were retired. Needs level 5.
+    #[n(8)]
+    pub first_version: Option<u32>,
 }
 
 /// The state of a named key.
@@ -89,6 +95,11 @@ impl NamedKeyRow {
     /// Returns whether a new key may take the name of this one.
     pub fn gives_up_name(&self, level: ClusterLevel) -> bool {
         self.state == NamedKeyState::Destroyed && level >= LIFECYCLE_SINCE
+    }
+
+    /// Returns whether a scan for locked versions may be in progress, which a new lock must invalidate.
+    pub(crate) fn may_lose_versions(&self) -> bool {
+        self.state == NamedKeyState::Disabled || self.min_version > self.first_version
     }
 
     pub(crate) fn into_next_revision(self) -> Self {
@@ -139,7 +150,7 @@ impl WrappedSecret {
     }
 }
 
-/// One version of a named key. It exists until the key is destroyed, and its secret never changes.
+/// One version of a named key. It exists until it is retired or the key is destroyed, and its secret never changes.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct KeyVersionRow {
     #[n(0)]

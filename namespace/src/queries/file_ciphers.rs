@@ -42,6 +42,9 @@ impl VersionedKey {
         version: Option<u32>,
     ) -> Result<Result<Self, EncryptionError>, ViewError> {
         let row = NamedKeyRow::load(view, key)?;
+        if let Some(Err(retired)) = version.map(|version| key_access::check_not_retired(&row, version)) {
+            return Ok(Err(retired));
+        }
         let version = version.or(row.active_version).filter(|version| secrets.secret(key, *version).is_some());
         let available = version.map(|version| Self { key, version });
         Ok(key_access::check_enabled(&row).and(available.ok_or(EncryptionError::Unavailable { name: row.name })))
@@ -71,25 +74,15 @@ impl FileCiphers {
 
     pub(crate) fn of_row(view: &dyn View, row: &InodeRow) -> Result<Option<Self>, ViewError> {
         let InodeBody::File(file) = &row.body else { return Ok(None) };
-        let mut ciphers = Self {
+        let of_blocks = ciphers_of_blocks(view, row.inode)?;
+        Ok(Some(Self {
             key: file.key,
             is_key_chosen: file.is_key_chosen.is_some(),
-            versions: row.inline_ciphers().map(VersionedKey::from).collect(),
-            has_plaintext: row.has_inline_plaintext(),
+            has_plaintext: row.has_inline_plaintext() || of_blocks.contains(&None),
+            versions: row.inline_ciphers().map(VersionedKey::from).chain(of_blocks.into_iter().flatten()).collect(),
             is_open_for_writing: open_for_writing::writing_session(view, row)?.is_some(),
             block_size: file.block_size,
-        };
-        let mut after = None;
-        loop {
-            let page = extents_of_file(view, row.inode, after, EXTENT_PAGE)?;
-            for (_, extent) in &page {
-                let Some(block) = view.block(extent.block)? else { continue };
-                ciphers.has_plaintext |= block.cipher.is_none();
-                ciphers.versions.extend(block.cipher.map(VersionedKey::from));
-            }
-            let Some((inode, last)) = page.get(EXTENT_PAGE - 1) else { return Ok(Some(ciphers)) };
-            after = Some((*inode, last.offset));
-        }
+        }))
     }
 
     /// Returns whether the file and all its content are under one version of a key.
@@ -110,6 +103,20 @@ impl FileCiphers {
             }
         }
         Ok(None)
+    }
+}
+
+/// Returns the keys of the blocks of a file or a part, with `None` for plaintext.
+pub(crate) fn ciphers_of_blocks(view: &dyn View, inode: InodeId) -> Result<BTreeSet<Option<VersionedKey>>, ViewError> {
+    let mut keys = BTreeSet::new();
+    let mut after = None;
+    loop {
+        let page = extents_of_file(view, inode, after, EXTENT_PAGE)?;
+        for (_, extent) in &page {
+            keys.extend(view.block(extent.block)?.map(|block| block.cipher.map(VersionedKey::from)));
+        }
+        let Some((inode, last)) = page.get(EXTENT_PAGE - 1) else { return Ok(keys) };
+        after = Some((*inode, last.offset));
     }
 }
 

@@ -55,7 +55,7 @@ pub use files::{
 pub use history::{HistoryItem, HistoryPage, HistorySelection, HistoryState, history};
 pub use holders::paths_in_snapshots;
 pub use identities::{KeyedNode, ResolvedIdentity, identity, keyed_nodes};
-pub use key_uses::{KeyUses, key_uses};
+pub use key_uses::{KeyUse, KeyUseKind, KeyUses, key_uses};
 pub use keys::{
     BucketSummary, OpenedObject, OpenedVersion, ResolvedAccessKey, access_key, access_keys, bucket, buckets, open_key,
     open_version, user, users,

@@ -5,7 +5,7 @@
 use encryption::{Cipher, DataKey, KeyId, KeyPurpose, KeySecret};
 
 use crate::model::named_key::{self, MAX_NAME, NamedKeyRow, NamedKeyState};
-use crate::model::{EncryptionError, InlineContent, InodeRow, Outcome, Rows, StoredValue, View, ViewError};
+use crate::model::{EncryptionError, InlineContent, InodeRow, Outcome, Rows, StoredValue, View, ViewError, key};
 use crate::rules::access::AccessContext;
 
 /// Returns the key of a name that a client has sent.
@@ -21,6 +21,23 @@ pub(crate) fn check_enabled(key: &NamedKeyRow) -> Result<(), EncryptionError> {
         NamedKeyState::Disabled => Err(EncryptionError::Disabled { name: key.name.clone() }),
         NamedKeyState::Destroyed => Err(EncryptionError::Destroyed { name: key.name.clone() }),
     }
+}
+
+/// Refuses a version that was deleted. Clients of every release understand the refusal of a destroyed key.
+pub(crate) fn check_not_retired(key: &NamedKeyRow, version: u32) -> Result<(), EncryptionError> {
+    if Some(version) < key.first_version {
+        return Err(EncryptionError::Destroyed { name: format!("{}@v{version}", key.name) });
+    }
+    Ok(())
+}
+
+/// Makes the client repeat a request that the leader has encrypted under a version that is closed by now.
+pub(crate) fn check_open_version(view: &dyn View, cipher: Cipher) -> Outcome<()> {
+    let key = view.row::<NamedKeyRow>(&key::named_key(cipher.key))?;
+    if key.is_some_and(|key| Some(cipher.version) < key.min_version) {
+        return Err(EncryptionError::OutdatedCipher.into());
+    }
+    Ok(())
 }
 
 pub(crate) fn check_may_choose(caller: AccessContext<'_>, key: &NamedKeyRow) -> Result<(), EncryptionError> {
@@ -52,6 +69,7 @@ pub(crate) fn active_secret(caller: AccessContext<'_>, key: &NamedKeyRow) -> Out
 }
 
 fn secret(caller: AccessContext<'_>, key: &NamedKeyRow, version: u32) -> Result<KeySecret, EncryptionError> {
+    check_not_retired(key, version)?;
     let lookup = || caller.secrets?.secret(key.id, version);
     match lookup() {
         Some(secret) => Ok(secret),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use ::encryption::KeyId;
 use types::storage_class::{ClassId, StorageClass};
 use types::token::Secret;
 use types::versioning::Versioning;
@@ -405,6 +406,7 @@ fn internal_commands() -> Vec<(Command, &'static str)> {
         (key_commands()[2].clone(), "RewrapKeys"),
         (key_commands()[3].clone(), "SetKeyState"),
         (key_commands()[4].clone(), "SetKeyChoosers"),
+        (RetireKeyVersions { key: KeyId::new(1), below: 2, deletes: true, revision: None }.into(), "RetireKeyVersions"),
         (ExpireTrash { limit: 1 }.into(), "ExpireTrash"),
         (ExpireUpload { directory: INODE, key: b"k".to_vec(), id: INODE }.into(), "ExpireUpload"),
     ]

@@ -3,6 +3,7 @@
 mod files;
 mod histories;
 mod objects;
+mod retirement;
 
 use std::collections::BTreeMap;
 

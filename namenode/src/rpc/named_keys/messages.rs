@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use namespace::named_key::{KeyChoosers, NamedKeyRow, NamedKeyState, NamedKeyTable, WrappedSecret};
+use namespace::query::{KeyUse, KeyUseKind, KeyUses};
 use proto::v1;
-use proto::v1::change_named_key_request::Change;
+use proto::v1::change_named_key_request::{Change, Retire};
 use tonic::Status;
 
 use crate::rpc::classes::invalid;
@@ -14,7 +15,15 @@ pub(super) enum KeyChange {
     Create(KeyChoosers),
     Rotate,
     Allow(KeyChoosers),
+    /// Enables or disables it.
     State(NamedKeyState),
+    Destroy {
+        if_unused: bool,
+    },
+    Retire {
+        below: u32,
+        force: bool,
+    },
 }
 
 impl KeyChange {
@@ -23,12 +32,14 @@ impl KeyChange {
             Change::Create(wire) => Self::Create(choosers(wire)?),
             Change::Rotate(_) => Self::Rotate,
             Change::Allow(wire) => Self::Allow(choosers(wire)?),
-            Change::State(number) => Self::State(match v1::NamedKeyState::try_from(number).unwrap_or_default() {
-                v1::NamedKeyState::Enabled => NamedKeyState::Enabled,
-                v1::NamedKeyState::Disabled => NamedKeyState::Disabled,
-                v1::NamedKeyState::Destroyed => NamedKeyState::Destroyed,
+            Change::State(number) => match v1::NamedKeyState::try_from(number).unwrap_or_default() {
+                v1::NamedKeyState::Enabled => Self::State(NamedKeyState::Enabled),
+                v1::NamedKeyState::Disabled => Self::State(NamedKeyState::Disabled),
+                v1::NamedKeyState::Destroyed => Self::Destroy { if_unused: false },
                 v1::NamedKeyState::Unspecified => return Err(invalid("unknown state of a key")),
-            }),
+            },
+            Change::DestroyIfUnused(_) => Self::Destroy { if_unused: true },
+            Change::Retire(Retire { below, force }) => Self::Retire { below, force },
         })
     }
 
@@ -43,8 +54,9 @@ impl KeyChange {
             Self::Allow(choosers) => ("AllowEncryptionKey", with_choosers(choosers)),
             Self::Rotate => ("RotateEncryptionKey", name.to_owned()),
             Self::State(NamedKeyState::Enabled) => ("EnableEncryptionKey", name.to_owned()),
-            Self::State(NamedKeyState::Disabled) => ("DisableEncryptionKey", name.to_owned()),
-            Self::State(NamedKeyState::Destroyed) => ("DestroyEncryptionKey", name.to_owned()),
+            Self::State(_) => ("DisableEncryptionKey", name.to_owned()),
+            Self::Destroy { .. } => ("DestroyEncryptionKey", name.to_owned()),
+            Self::Retire { below, .. } => ("RetireEncryptionKey", format!("{name}: versions below {below}")),
         }
     }
 }
@@ -70,9 +82,30 @@ pub(super) fn named_key(row: &NamedKeyRow, table: &NamedKeyTable) -> v1::NamedKe
         name: row.name.clone(),
         state: state.into(),
         version: row.active_version,
+        first_version: row.first_version,
         choosers: Some(v1::KeyChoosers { everyone, uids, gids }),
         created: row.created.nanos(),
         master_keys: master_keys.into_iter().cloned().collect(),
         master_key_versions: master_key_versions.into_iter().collect(),
     }
+}
+
+pub(super) fn key_use(KeyUse { kind, path, id, versions, is_locked }: KeyUse) -> v1::KeyUse {
+    use v1::key_use::Kind;
+    let kind = match kind {
+        KeyUseKind::File => Kind::File,
+        KeyUseKind::Version => Kind::Version,
+        KeyUseKind::Directory => Kind::Directory,
+        KeyUseKind::Upload => Kind::Upload,
+        KeyUseKind::Unnamed => Kind::Unnamed,
+        KeyUseKind::Block => Kind::Block,
+        KeyUseKind::Trash => Kind::Trash,
+        KeyUseKind::Snapshot => Kind::Snapshot,
+    };
+    v1::KeyUse { kind: kind.into(), path, id, versions: versions.into_iter().collect(), is_locked }
+}
+
+pub(super) const fn totals(totals: KeyUses) -> v1::CountKeyUsesReply {
+    let KeyUses { files, blocks, bytes, directories, uploads, locked_versions } = totals;
+    v1::CountKeyUsesReply { files, blocks, bytes, directories, uploads, locked_versions }
 }

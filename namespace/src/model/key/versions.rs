@@ -37,6 +37,10 @@ pub(crate) fn versions_with(bucket: InodeId, prefix: &[u8]) -> KeyRange {
     KeyRange::with_prefix(tagged(b'y', &[&bucket.get().to_be_bytes(), prefix]))
 }
 
+pub(crate) fn all_versions() -> KeyRange {
+    KeyRange::with_prefix(vec![b'y'])
+}
+
 /// Returns the object key of a version row, and its id unless the row names the null version.
 pub(crate) fn version_of(key: &[u8]) -> Result<(&[u8], Option<VersionId>), ViewError> {
     let mut reader = KeyReader::new(key);

@@ -3,7 +3,7 @@
 use types::Timestamp;
 use types::versioning::{ObjectLock, Retention, RetentionMode, Versioning};
 
-use crate::model::named_key::{NamedKeyRow, NamedKeyState};
+use crate::model::named_key::NamedKeyRow;
 use crate::model::{BucketRow, FileVersion, InodeRow, Outcome, VersionError, key};
 use crate::rules::bucket::ObjectKey;
 use crate::rules::transaction::Transaction;
@@ -46,12 +46,12 @@ pub(crate) fn is_locked(lock: ObjectLock, now: Timestamp) -> bool {
     lock.legal_hold == Some(true) || lock.retention.is_some_and(|retention| retention.until > now)
 }
 
-/// Sets the version of a file, including its lock. A lock aborts a running destruction of the file's encryption key.
+/// Sets the version of a file, including its lock. A lock aborts a running destruction or forced retirement of the file's encryption key.
 pub(super) fn set_version(txn: &mut Transaction<'_>, row: &mut InodeRow, version: FileVersion) -> Outcome<()> {
     row.version = Some(Box::new(version));
     if let Some(id) = row.encryption_key().filter(|_| is_locked(version.lock, txn.now)) {
         let named_key = NamedKeyRow::load(&txn.rows, id)?;
-        if named_key.state == NamedKeyState::Disabled {
+        if named_key.may_lose_versions() {
             txn.put(key::named_key(id), &named_key.into_next_revision());
         }
     }

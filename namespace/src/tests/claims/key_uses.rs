@@ -9,7 +9,7 @@ use super::named_keys::create_key;
 use crate::command::SetLevel;
 use crate::file_encryption::{EncryptionCheck, EncryptionDefect};
 use crate::model::limits::MAX_JOINED;
-use crate::model::{BlockRow, ExtentRow, RowWrite, Rows, codec, key};
+use crate::model::{BlockRow, ExtentRow, RowWrite, Rows, ViewError, codec, key};
 use crate::query::{self, KeyUses, VersionedKey};
 use crate::request_encryption::set_file_key;
 use crate::tests::{TestNamespace, at};
@@ -49,7 +49,8 @@ fn half_rewritten(count: usize) -> (TestNamespace, InodeId) {
 #[test]
 fn file_uses_the_keys_of_all_its_blocks() {
     let (cluster, _) = half_rewritten(257);
-    let uses = |key| query::key_uses(&cluster.state, key, Timestamp::EPOCH).expect("readable");
+    let uses =
+        |key| query::key_uses::<ViewError>(&cluster.state, key, Timestamp::EPOCH, &mut |_| Ok(())).expect("readable");
     assert_eq!(uses(OLD), KeyUses { files: 1, blocks: 1, bytes: 10, ..KeyUses::default() });
     assert_eq!(uses(NEW), KeyUses { files: 1, ..KeyUses::default() });
     assert_eq!(uses(KeyId::new(3)), KeyUses::default());

@@ -4,9 +4,9 @@ use ::encryption::KeyId;
 use types::{InodeId, Timestamp};
 
 use super::hex;
-use crate::command::{Command, CreateNamedKey, SetKeyState};
+use crate::command::{Command, CreateNamedKey, RetireKeyVersions, SetKeyState};
 use crate::model::{codec, key};
-use crate::named_key::{KeyVersionRow, NamedKeyRow, NamedKeyState, SINCE};
+use crate::named_key::{KeyVersionRow, LIFECYCLE_SINCE, NamedKeyRow, NamedKeyState, SINCE};
 use crate::tests::claims::named_keys::{create_key, key_commands};
 
 #[test]
@@ -30,6 +30,13 @@ fn state_change_with_revision_keeps_its_bytes() {
 }
 
 #[test]
+fn retirement_keeps_its_bytes() {
+    let command = Command::from(RetireKeyVersions { key: KeyId::new(1), below: 2, deletes: true, revision: Some(7) });
+    assert_eq!(hex(&codec::encode(&command)), "0182190226840102f507");
+    assert_eq!(command.since(), LIFECYCLE_SINCE);
+}
+
+#[test]
 fn rows_keep_their_bytes() {
     let CreateNamedKey { key: id, name, choosers, wrapped, token } = create_key(1, "k");
     let created = Timestamp::from_nanos(3);
@@ -41,10 +48,14 @@ fn rows_keep_their_bytes() {
         choosers,
         created,
         revision: None,
+        min_version: None,
+        first_version: None,
     };
+    let retired = NamedKeyRow { min_version: Some(2), first_version: Some(2), ..row.clone() };
     for (key, value, expected) in [
         (key::named_key(id), codec::encode(&row), "246b00000001 018601616b000283f4808003"),
         (key::named_key(id), codec::encode(&row.into_next_revision()), "246b00000001 018701616b000283f480800301"),
+        (key::named_key(id), codec::encode(&retired), "246b00000001 018901616b000283f4808003f60202"),
         (key::named_key_id("k"), codec::encode(&KeyId::new(1)), "246e6b 0101"),
         (
             key::key_version(id, 2),
