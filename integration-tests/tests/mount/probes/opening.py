@@ -4,7 +4,7 @@ import fcntl
 import mmap
 import os
 
-from shared import content, fallocate, fill, linkat, opened, sum_of, tell
+from shared import RWF_APPEND, RWF_DSYNC, RWF_SYNC, content, fallocate, fill, linkat, opened, pwrite_with_flags, sum_of, tell
 
 fill('file', b'0123456789')
 os.mkdir('directory')
@@ -96,9 +96,9 @@ for number in range(50):
     os.close(log), os.close(other), os.unlink('order')
 print('appended, then written over:', kinds)
 rw = opened('log', RW)
-tell('RWF_APPEND', os.pwritev, rw, [b'more'], 0, os.RWF_APPEND)
-tell('RWF_DSYNC', os.pwritev, rw, [b'sync'], 0, os.RWF_DSYNC)
-tell('RWF_SYNC', os.pwritev, rw, [b'all'], 1, os.RWF_SYNC)
+tell('RWF_APPEND', pwrite_with_flags, rw, b'more', 0, RWF_APPEND)
+tell('RWF_DSYNC', pwrite_with_flags, rw, b'sync', 0, RWF_DSYNC)
+tell('RWF_SYNC', pwrite_with_flags, rw, b'all', 1, RWF_SYNC)
 tell('read all', content, 'log')
 
 print('access modes')

@@ -6,7 +6,7 @@ import struct
 import sys
 from collections.abc import Callable
 
-from shared import KEEP, PUNCH, ZERO, fallocate, fill, in_child, opened, tell
+from shared import KEEP, PUNCH, ZERO, copy_file_range, fallocate, fill, in_child, opened, tell
 
 OWNER = 1001
 MEMBER = 1002
@@ -21,7 +21,7 @@ CHANGES: dict[str, Callable[[], object]] = {
     'allocate': lambda: fallocate(opened('file', os.O_WRONLY), 0, 0, 100),
     'punch': lambda: fallocate(opened('file', os.O_WRONLY), PUNCH | KEEP, 0, 2),
     'zero': lambda: fallocate(opened('file', os.O_WRONLY), ZERO, 0, 2),
-    'copy': lambda: os.copy_file_range(opened('source', os.O_RDONLY), opened('file', os.O_WRONLY), 3),
+    'copy': lambda: copy_file_range(opened('source', os.O_RDONLY), opened('file', os.O_WRONLY), 3),
     'chgrp': lambda: os.chown('file', -1, os.getgid()),
     'remove': lambda: os.removexattr('file', CAPABILITY),
 }

@@ -30,6 +30,23 @@ def linkat(directory, old, new, flags):
     return checked(libc.linkat(directory, os.fsencode(old), -100, os.fsencode(new), flags))
 
 
+# Python has the next two calls only if it was built against a C library that has them.
+def copy_file_range(source: int, target: int, count: int, source_offset: int | None = None, target_offset: int | None = None) -> int:
+    source_at, target_at = (None if offset is None else ctypes.byref(_i64(offset)) for offset in (source_offset, target_offset))
+    return checked(libc.copy_file_range(source, source_at, target, target_at, ctypes.c_size_t(count), 0))
+
+
+class _Iovec(ctypes.Structure):
+    _fields_ = [('base', ctypes.c_char_p), ('length', ctypes.c_size_t)]
+
+
+RWF_DSYNC, RWF_SYNC, RWF_APPEND = 2, 4, 16
+
+
+def pwrite_with_flags(file: int, data: bytes, offset: int, flags: int) -> int:
+    return checked(libc.pwritev2(file, ctypes.byref(_Iovec(data, len(data))), 1, _i64(offset), flags))
+
+
 class _Timespec(ctypes.Structure):
     _fields_ = [('seconds', ctypes.c_long), ('nanos', ctypes.c_long)]
 

@@ -6,7 +6,7 @@ import os
 import resource
 import signal
 
-from shared import COLLAPSE, INSERT, KEEP, PUNCH, ZERO, content, fallocate, in_child, opened, sum_of, tell
+from shared import COLLAPSE, INSERT, KEEP, PUNCH, ZERO, content, copy_file_range, fallocate, in_child, opened, sum_of, tell
 
 RW, CREATE = os.O_RDWR, os.O_CREAT
 KIB, MIB = 1 << 10, 1 << 20
@@ -185,22 +185,22 @@ def limited():
 in_child(limited)
 print('copy_file_range')
 source, target = new('source', 150_000), opened('target', RW | CREATE)
-tell('all', os.copy_file_range, source, target, 150_000, 0, 0)
+tell('all', copy_file_range, source, target, 150_000, 0, 0)
 print(content('source') == content('target'))
-tell('more than there is', os.copy_file_range, source, target, 10_000, 145_000, 5)
-tell('beyond', os.copy_file_range, source, target, 10, 200_000, 0)
-tell('odd', os.copy_file_range, source, target, 777, 12_345, 160_001)
+tell('more than there is', copy_file_range, source, target, 10_000, 145_000, 5)
+tell('beyond', copy_file_range, source, target, 10, 200_000, 0)
+tell('odd', copy_file_range, source, target, 777, 12_345, 160_001)
 print(sum_of(content('target')))
-tell('in itself', os.copy_file_range, source, source, 1000, 0, 140_500)
+tell('in itself', copy_file_range, source, source, 1000, 0, 140_500)
 print(sum_of(content('source')))
-tell('over itself', os.copy_file_range, source, source, 1000, 0, 500)
-tell('positions', lambda: (os.lseek(source, 100, 0), os.lseek(target, 50, 0), os.copy_file_range(source, target, 300),
+tell('over itself', copy_file_range, source, source, 1000, 0, 500)
+tell('positions', lambda: (os.lseek(source, 100, 0), os.lseek(target, 50, 0), copy_file_range(source, target, 300),
                            os.lseek(source, 0, 1), os.lseek(target, 0, 1)))
-tell('append', os.copy_file_range, source, opened('target', os.O_WRONLY | os.O_APPEND), 10, 0, 0)
-tell('read-only', os.copy_file_range, source, opened('target', os.O_RDONLY), 10, 0, 0)
-tell('a directory', os.copy_file_range, source, opened('.', os.O_RDONLY), 10, 0, 0)
+tell('append', copy_file_range, source, opened('target', os.O_WRONLY | os.O_APPEND), 10, 0, 0)
+tell('read-only', copy_file_range, source, opened('target', os.O_RDONLY), 10, 0, 0)
+tell('a directory', copy_file_range, source, opened('.', os.O_RDONLY), 10, 0, 0)
 os.pwrite(source, b'changed', 0)
 print('what is copied stays', sum_of(content('target')))
 small = new('small', 100)
-tell('small', os.copy_file_range, small, target, 50, 10, 3)
+tell('small', copy_file_range, small, target, 50, 10, 3)
 print(sum_of(content('target')))

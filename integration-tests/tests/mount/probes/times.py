@@ -6,7 +6,7 @@ import mmap
 import os
 import time
 
-from shared import KEEP, NOW, OMIT, PUNCH, ZERO, fallocate, fill, renameat2, tell, utimensat
+from shared import KEEP, NOW, OMIT, PUNCH, ZERO, copy_file_range, fallocate, fill, renameat2, tell, utimensat
 
 
 def times(path, follow=True):
@@ -94,7 +94,7 @@ changed('punch', lambda: fallocate(file, KEEP | PUNCH, 0, 10), 'f')
 changed('zero', lambda: fallocate(file, ZERO, 0, 10), 'f')
 fill('source', b's' * 5000)
 source = os.open('source', os.O_RDONLY)
-changed('copy_file_range', lambda: os.copy_file_range(source, file, 1000, 0, 0), 'f', 'source')
+changed('copy_file_range', lambda: copy_file_range(source, file, 1000, 0, 0), 'f', 'source')
 os.ftruncate(file, 8192)
 
 
