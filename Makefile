@@ -7,6 +7,7 @@ cargo := . scripts/env.sh && cargo
 flags := --locked
 # Targets that need the fastest program set this to nothing.
 quick_profile := --config .cargo/quick-release.toml
+system_compilers := --config .cargo/distribution.toml
 debug_binary := $(CARGO_TARGET_DIR)/debug/ashlar
 optimized_binary := $(CARGO_TARGET_DIR)/release/ashlar
 tiers := test-cli test-cluster test-encryption test-exports test-hdfs test-install test-interfaces test-library test-mount test-nbd test-python test-s3 test-sign-on test-upgrade test-web
@@ -39,13 +40,13 @@ build: setup ## build an optimized binary quickly, with the prebuilt RocksDB if 
 client: ## build an optimized binary with the client commands only; it needs no RocksDB and no C++
 	@scripts/setup.sh client
 	@scripts/claim-target.sh
-	@$(cargo) build $(flags) --release -p cli --no-default-features
+	@$(cargo) build $(flags) --release -p cli --no-default-features $(system_compilers)
 	@packaging/strip.sh "$(optimized_binary)"
 	@echo "built $(optimized_binary)"
 
 release: export ROCKSDB_COMPILE := 1
 release: ## build a binary for distribution, with link-time optimization and the bundled RocksDB
-	@$(MAKE) --no-print-directory build quick_profile=
+	@$(MAKE) --no-print-directory build quick_profile='$(system_compilers)'
 
 deb: release ## build a Debian package in dist/, and one with its debug information
 	@packaging/deb.sh "$(optimized_binary)" dist

@@ -34,7 +34,9 @@ mkdir "$stage/usr/sbin" "$stage/DEBIAN" "$work/debian"
 ln -s ../bin/ashlar "$stage/usr/sbin/mount.ashlar"
 # dpkg-shlibdeps needs a source package around it.
 touch "$work/debian/control"
-libraries=$(cd "$work" && dpkg-shlibdeps -O --warnings=0 "$stage/usr/bin/ashlar")
+# Debian's libraries come first: ld.so.conf may list those of another compiler, which no package owns.
+system_libraries=/lib/$(dpkg-architecture --query DEB_HOST_MULTIARCH)
+libraries=$(cd "$work" && dpkg-shlibdeps -l"$system_libraries" -O --warnings=0 "$stage/usr/bin/ashlar")
 libraries=${libraries#shlibs:Depends=}
 
 if "$binary" namenode --help >/dev/null 2>&1; then
