@@ -14,10 +14,12 @@ const CHUNK_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The stream of a metadata backup, created by [`Admin::backup`].
 #[derive(Debug)]
-pub struct Backup {
-    chunks: Streaming<v1::BackupChunk>,
-    master_keys: Vec<String>,
-    master_key_versions: Vec<String>,
+pub struct Backup(Streaming<v1::BackupChunk>, NeededMasterKeys);
+
+#[derive(Debug, Default)]
+struct NeededMasterKeys {
+    names: Vec<String>,
+    versions: Vec<String>,
 }
 
 impl Admin {
@@ -50,17 +52,17 @@ impl Admin {
 
 impl Backup {
     fn new(reply: tonic::Response<Streaming<v1::BackupChunk>>) -> Self {
-        Self { chunks: reply.into_inner(), master_keys: Vec::new(), master_key_versions: Vec::new() }
+        Self(reply.into_inner(), NeededMasterKeys::default())
     }
 
     /// Returns the names of the master keys that a restored cluster needs for encrypted content. They arrive with the first bytes.
     pub fn master_keys(&self) -> &[String] {
-        &self.master_keys
+        &self.1.names
     }
 
     /// Returns [`Self::master_keys`], with `@vN` for each version of a transit key. Namenodes of 0.4.0 report no version.
     pub fn master_key_versions(&self) -> &[String] {
-        if self.master_key_versions.is_empty() { &self.master_keys } else { &self.master_key_versions }
+        if self.1.versions.is_empty() { &self.1.names } else { &self.1.versions }
     }
 
     /// Returns the next bytes of the backup file, or `None` at its end. They are empty while a large state is still being verified.
@@ -70,7 +72,7 @@ impl Backup {
     /// Returns [`Code::Io`] or [`Code::TimedOut`] if the namenode fails or stops. The data received so far is
     /// incomplete.
     pub async fn next(&mut self) -> Result<Option<Vec<u8>>, Error> {
-        let chunk = match tokio::time::timeout(CHUNK_TIMEOUT, self.chunks.message()).await {
+        let chunk = match tokio::time::timeout(CHUNK_TIMEOUT, self.0.message()).await {
             Ok(chunk) => chunk.map_err(|status| fault_from_status(&status)),
             Err(_) => Err(Fault::NoAnswer {
                 after: CHUNK_TIMEOUT,
@@ -78,8 +80,8 @@ impl Backup {
             }),
         };
         let Some(chunk) = chunk.map_err(backup_error)? else { return Ok(None) };
-        self.master_keys.extend(chunk.master_keys);
-        self.master_key_versions.extend(chunk.master_key_versions);
+        self.1.names.extend(chunk.master_keys);
+        self.1.versions.extend(chunk.master_key_versions);
         Ok(Some(chunk.data))
     }
 }
