@@ -1,5 +1,4 @@
-//! Detects pending signals of threads that wait for a reply. `FUSE_INTERRUPT` does not identify the signal, and `fuser`
-//! does not expose it, so `/proc` is polled.
+//! Detects pending signals of threads that wait for a reply. `FUSE_INTERRUPT` does not identify the signal, so `/proc` is polled.
 //!
 //! Threads in a PID namespace that the daemon cannot see are never interrupted.
 
