@@ -84,7 +84,9 @@ def test_package_stores_a_file_and_keeps_it_through_reboot_and_purge(machine):
 def test_upgrade_from_the_last_release_keeps_data_and_running_servers(machine, tmp_path):
     (source := tmp_path / "release").mkdir()
     run("sh", "-c", f"git -C {CHECKOUT} archive {LAST_RELEASE} | tar -x", cwd=source)
-    run(source / "packaging/deb.sh", released_program(), machine.root / "old")
+    # The script of the release would take the libraries of another compiler in ld.so.conf, which no package owns.
+    libraries = "/lib/" + run("dpkg-architecture", "--query", "DEB_HOST_MULTIARCH").strip()
+    run("env", f"LD_LIBRARY_PATH={libraries}", source / "packaging/deb.sh", released_program(), machine.root / "old")
     with machine.booted():
         machine.shell("sudo apt-get install --yes /old/ashlar_*.deb")
         machine.shell(blocks(source / PAGE, "A cluster on one host")[0])
