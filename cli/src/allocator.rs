@@ -10,7 +10,7 @@ use libmimalloc_sys::{mi_option_purge_delay, mi_option_set};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// How long freed memory stays resident. The default is a second.
+/// The delay before freed pages return to the kernel. The default is a second.
 const PURGE_DELAY_MS: std::ffi::c_long = 20;
 
 /// Keeps resident memory close to actual use, for a process that allocates and frees hundreds of buffers. Must be

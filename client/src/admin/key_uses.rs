@@ -22,15 +22,15 @@ pub struct EncryptionKeyInventory {
     totals: Option<EncryptionKeyUses>,
 }
 
-/// One thing that needs an encryption key. A file has one for each of its names, and for each snapshot that contains it.
+/// A dependency on an encryption key. A file has one for each of its names, and for each snapshot that contains it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct EncryptionKeyUse {
-    /// What it is.
+    /// The kind of the dependency.
     pub kind: EncryptionKeyUseKind,
     /// The absolute path, which is the former one in the trash. It is empty for an unnamed file and a block.
     pub path: Vec<u8>,
-    /// What identifies it besides the path; see the kinds.
+    /// An additional identifier, whose meaning depends on the [kind](Self::kind).
     pub id: String,
     /// The versions of the key that its content is under, in ascending order. It is empty if there is no such content.
     pub versions: Vec<u32>,
