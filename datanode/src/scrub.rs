@@ -1,4 +1,4 @@
-//! The scrubber, which continuously verifies the complete replicas of a volume against their checksums.
+//! The scrubber, which continuously verifies the complete and the open replicas of a volume against their checksums.
 //!
 //! 1. Every byte is read at least once per `scrub_interval`. A round takes three quarters of the interval. Half of that
 //!    time is spread over the bytes and half over the buckets, so that a round over an empty volume is paced too.
@@ -76,7 +76,7 @@ impl Scrubber {
     async fn scrub_bucket(&mut self) -> Result<(), ScrubExit> {
         self.check_suspects().await?;
         let ScrubCursor { bucket, started, after } = self.volume.scrub_cursor();
-        let names = match self.run_idle(Duration::ZERO, move |volume| volume.names(bucket)).await? {
+        let names = match self.run_idle(Duration::ZERO, move |volume| volume.replicas_to_scrub(bucket)).await? {
             Ok(names) => names,
             Err(error) => {
                 // The bucket stays current, so that unverified replicas do not count as verified.

@@ -252,7 +252,7 @@ async fn delete(node: &NodeContext, key: &TaskKey) -> Result<(), v1::Error> {
     }
 }
 
-/// Verifies a whole replica and reports the result. The leader decides how to handle a failure.
+/// Verifies a replica and reports the result. The leader decides how to handle a failure.
 async fn check_task(node: &NodeContext, queued_task: &QueuedTask, check: &v1::CheckReplica) {
     let TaskKey::Check(storage, block, generation) = queued_task.key else {
         unreachable!("a check task has a check key");
@@ -265,7 +265,8 @@ async fn check_task(node: &NodeContext, queued_task: &QueuedTask, check: &v1::Ch
         None => Some(proto::error(Code::Io, format!("storage {storage} is not on this node"))),
         Some(volume) => {
             let job_volume = Arc::clone(volume);
-            match volume.disk.run(move || job_volume.verify(block, generation, length)).await {
+            let verify = if check.is_open { Volume::verify_visible } else { Volume::verify };
+            match volume.disk.run(move || verify(&job_volume, block, generation, length)).await {
                 Ok(Ok(())) => None,
                 Ok(Err(error)) if error.is_damage() => Some(proto::error(Code::Corrupt, error)),
                 Ok(Err(error)) => Some(proto::error(error.code(), error)),
@@ -441,6 +442,7 @@ mod tests {
                 generation: 3,
                 length: 1,
                 cancels_deletion,
+                is_open: false,
             }));
         }
         let deleted_block =

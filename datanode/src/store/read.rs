@@ -11,6 +11,7 @@ use types::{BlockId, BlockOffset, GenStamp};
 use super::StoreError;
 use super::error::{io_context, read_with_retry};
 use super::volume::Volume;
+use super::writing::IncompleteReplica;
 use crate::replica::{ReplicaFileState, ReplicaLayout, final_path, writing_path};
 
 /// An open replica with its readable extent.
@@ -45,7 +46,7 @@ impl ReadableReplica {
         checksums.resize(start + 4 * chunks_in(length) as usize, 0);
         self.file.read_exact_at(&mut checksums[start..], self.layout.checksum_offset(offset))?;
         // The stored checksum of the last chunk may cover bytes that are not acknowledged yet.
-        if let Some(checksum) = self.extent.partial.filter(|_| offset + length == self.extent.length) {
+        if let Some(checksum) = self.extent.partial.filter(|_| length > 0 && offset + length == self.extent.length) {
             let last = checksums.len() - 4;
             checksums[last..].copy_from_slice(&checksum.to_le_bytes());
         }
@@ -70,15 +71,24 @@ impl Volume {
         self.check_alive()?;
         self.with_block(block, |slot| match slot {
             Some(replica) if replica.generation == generation && !replica.is_replacement => {
-                let file =
-                    File::open(writing_path(&self.root, block, generation)).map_err(io_context("opening a replica"))?;
-                Ok(ReadableReplica { file, extent: replica.acked.get(), complete: false, layout: replica.layout })
+                self.open_incomplete(block, replica)
             }
             Some(newer_replica) if newer_replica.generation > generation => {
                 Err(StoreError::Stale { current: newer_replica.generation })
             }
             Some(_) | None => read_with_retry(|| self.open_final(block, generation)),
         })
+    }
+
+    /// Opens the acknowledged bytes of a replica. The caller holds the lock of the block.
+    pub(super) fn open_incomplete(
+        &self,
+        block: BlockId,
+        replica: &IncompleteReplica,
+    ) -> Result<ReadableReplica, StoreError> {
+        let path = writing_path(&self.root, block, replica.generation);
+        let file = File::open(path).map_err(io_context("opening a replica"))?;
+        Ok(ReadableReplica { file, extent: replica.acked.get(), complete: false, layout: replica.layout })
     }
 
     pub(super) fn open_final(&self, block: BlockId, generation: GenStamp) -> Result<ReadableReplica, StoreError> {

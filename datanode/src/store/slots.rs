@@ -113,22 +113,34 @@ impl Volume {
 
     /// Returns the incomplete replicas in a bucket that currently have no writer.
     pub(super) fn abandoned_replicas(&self, bucket: Bucket) -> Vec<(BlockId, GenStamp)> {
+        self.select_slots(bucket, |state| match state {
+            SlotState::Empty => None,
+            SlotState::Unread(generation) => Some(*generation),
+            SlotState::Writing(writing) => {
+                (writing.file.is_none() && !writing.is_deferred).then_some(writing.generation)
+            }
+        })
+    }
+
+    /// Returns the incomplete replicas in a bucket whose writer is idle at this moment.
+    pub(super) fn open_replicas(&self, bucket: Bucket) -> Vec<(BlockId, GenStamp)> {
+        self.select_slots(bucket, |state| match state {
+            SlotState::Empty | SlotState::Unread(_) => None,
+            SlotState::Writing(writing) => writing.file.is_some().then_some(writing.generation),
+        })
+    }
+
+    /// Returns the blocks of a bucket for which `select` returns a generation. Skips the slots that are in use.
+    fn select_slots(
+        &self,
+        bucket: Bucket,
+        select: impl Fn(&SlotState) -> Option<GenStamp>,
+    ) -> Vec<(BlockId, GenStamp)> {
         let slots: Vec<(BlockId, Arc<Mutex<BlockSlot>>)> = {
             let blocks = self.blocks.lock();
             let in_bucket = blocks.iter().filter(|(block, _)| Bucket::of(**block) == bucket);
             in_bucket.map(|(block, slot)| (*block, Arc::clone(slot))).collect()
         };
-        let if_abandoned = |(block, slot): (BlockId, Arc<Mutex<BlockSlot>>)| {
-            // A locked slot is in use, so it is not abandoned.
-            let slot = slot.try_lock()?;
-            match &slot.writing {
-                SlotState::Empty => None,
-                SlotState::Unread(generation) => Some((block, *generation)),
-                SlotState::Writing(writing) => {
-                    (writing.file.is_none() && !writing.is_deferred).then_some((block, writing.generation))
-                }
-            }
-        };
-        slots.into_iter().filter_map(if_abandoned).collect()
+        slots.into_iter().filter_map(|(block, slot)| Some((block, select(&slot.try_lock()?.writing)?))).collect()
     }
 }

@@ -1,5 +1,7 @@
 //! The synced bytes of streams and journals that stay open, under restarts and losses of datanodes.
 
+use std::fs::File;
+use std::os::unix::fs::FileExt as _;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -193,5 +195,45 @@ async fn former_replica_is_deleted_once_it_is_replaced() -> Result<()> {
     cluster.spawn(holder)?;
     until("three copies are left", async || Ok(cluster.files_containing(&marker)?.len() == 3)).await?;
     stream.close().await?;
+    cluster.finish(&[]).await
+}
+
+/// Changes one byte in the open replica of a datanode.
+fn damage_open_replica(cluster: &TestCluster, datanode: &str, offset: usize) -> Result<()> {
+    let marker = content(1).slice(offset..offset + 64);
+    let mut files = cluster.files_containing(&marker)?.into_iter();
+    let path = files.find(|path| path.starts_with(cluster.root().join(datanode))).context("it has no replica")?;
+    let position = memchr::memmem::find(&std::fs::read(&path)?, &marker).context("the replica has changed")?;
+    Ok(File::options().write(true).open(path)?.write_all_at(&[!marker[0]], position as u64)?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damaged_replica_of_an_idle_stream_is_replaced() -> Result<()> {
+    for command in [&["fsck", "--verify"][..], &["scrub"]] {
+        let (mut cluster, client) = start(3).await?;
+        let _stream = synced_stream(&client).await?;
+        damage_open_replica(&cluster, "dn1", 0)?;
+        admin(&cluster, command);
+        until("dn1 has an intact replica", async || Ok(cluster.files_containing(content(1))?.len() == 3)).await?;
+        until_ok("the copy is listed", async || cluster.ashlar(&["admin", "fsck", "--verify"])).await?;
+        cluster.kill("dn2")?;
+        cluster.kill("dn3")?;
+        until_readable(&cluster, 1).await?;
+        cluster.finish(&[]).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn report_of_a_reader_starts_the_repair_of_an_open_block() -> Result<()> {
+    let (cluster, client) = start(3).await?;
+    let _stream = synced_stream(&client).await?;
+    // The reader meets damage whichever replica it chooses.
+    for (datanode, offset) in [("dn1", 0), ("dn2", 10_000), ("dn3", 20_000)] {
+        damage_open_replica(&cluster, datanode, offset)?;
+    }
+    ensure!(cluster.ashlar_raw(&["fs", "cat", "/log"]).stdout == content(1));
+    until("repair has combined the intact chunks", async || Ok(!cluster.files_containing(content(1))?.is_empty()))
+        .await?;
     cluster.finish(&[]).await
 }

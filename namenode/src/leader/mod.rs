@@ -24,6 +24,7 @@ mod inventories;
 mod job_progress;
 mod lock_recalls;
 mod observer;
+mod open_suspects;
 mod orders;
 mod recalls;
 mod redundancy;

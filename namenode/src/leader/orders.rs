@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use crossbeam_channel::Sender;
 use namespace::repair::Urgency;
-use namespace::row::{BlockLocation, BlockRow};
+use namespace::row::{BlockLocation, BlockRow, BlockState};
 use nonpoison::{Mutex, MutexGuard};
 use prost::Message as _;
 use proto::v1;
@@ -55,12 +55,20 @@ struct CheckOrder {
     length: ByteSize,
     /// Whether the datanode first drops its queued deletions of the replica.
     cancels_deletion: bool,
+    /// Whether the block is open, so that `length` is its visible length.
+    is_open: bool,
+}
+
+impl CheckOrder {
+    const fn new(length: ByteSize) -> Self {
+        Self { length, cancels_deletion: false, is_open: false }
+    }
 }
 
 /// A verification whose result is awaited.
 #[derive(Debug)]
 struct AwaitedCheck {
-    length: ByteSize,
+    order: CheckOrder,
     /// The channels that receive the result. They are dropped if the order times out.
     waiters: Vec<Sender<VerificationResult>>,
 }
@@ -177,10 +185,7 @@ impl DatanodeOrders {
         let mut tasks = self.tasks();
         let has_capacity = tasks.checks.len() < tasks.limit();
         if has_capacity {
-            tasks.checks.entry(location.node, (location.storage, block, generation), || CheckOrder {
-                length,
-                cancels_deletion: false,
-            });
+            tasks.checks.entry(location.node, (location.storage, block, generation), || CheckOrder::new(length));
         }
         has_capacity
     }
@@ -216,7 +221,8 @@ impl DatanodeOrders {
         row: &BlockRow,
         waiter: Sender<VerificationResult>,
     ) {
-        let new_check = || AwaitedCheck { length: row.length, waiters: Vec::new() };
+        let order = CheckOrder { is_open: row.state != BlockState::Committed, ..CheckOrder::new(row.length) };
+        let new_check = || AwaitedCheck { order, waiters: Vec::new() };
         self.tasks()
             .awaited_checks
             .entry(location.node, (location.storage, block, row.generation), new_check)
@@ -324,9 +330,7 @@ impl DatanodeOrders {
         let checks = tasks.checks.send(node, now, Duration::MAX).take(MAX_CHECKS_PER_REPLY);
         orders.extend(checks.map(|(key, check)| check_task(key, *check)));
         let checks = tasks.awaited_checks.send(node, now, Duration::MAX).take(MAX_CHECKS_PER_REPLY);
-        orders.extend(
-            checks.map(|(key, check)| check_task(key, CheckOrder { length: check.length, cancels_deletion: false })),
-        );
+        orders.extend(checks.map(|(key, check)| check_task(key, check.order)));
         orders.extend(tasks.copies.dispatch(node, budget, now));
         orders
     }
@@ -347,7 +351,7 @@ fn take_share(mut orders: impl Iterator<Item = v1::Task>) -> Vec<v1::Task> {
 
 fn check_task(
     (storage, block, generation): ReplicaKey,
-    CheckOrder { length, cancels_deletion }: CheckOrder,
+    CheckOrder { length, cancels_deletion, is_open }: CheckOrder,
 ) -> v1::Task {
     let storage = storage.as_bytes().to_vec();
     let check = v1::CheckReplica {
@@ -356,6 +360,7 @@ fn check_task(
         generation: generation.get(),
         length: length.get(),
         cancels_deletion,
+        is_open,
     };
     v1::Task { kind: Some(v1::task::Kind::Check(check)) }
 }

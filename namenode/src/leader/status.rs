@@ -17,6 +17,7 @@ use super::evidence::RecentEvidence;
 use super::grace::GracePeriod;
 use super::inventories::Inventories;
 use super::lock_recalls::LockRecalls;
+use super::open_suspects::OpenSuspects;
 use super::orders::DatanodeOrders;
 use super::recalls::Recalls;
 use super::redundancy::RedundancyStatus;
@@ -34,6 +35,7 @@ use crate::settings::NamenodeSettings;
 pub(crate) struct LeaderStatus {
     pub(crate) orders: DatanodeOrders,
     pub(super) evidence: RecentEvidence,
+    pub(super) open_suspects: OpenSuspects,
     pub(crate) brake: RepairBrake,
     pub(super) candidates: CandidateQueues,
     pub(crate) inventories: Inventories,
@@ -108,6 +110,7 @@ impl LeaderStatus {
     pub(super) fn clear(&self) {
         self.orders.clear();
         self.evidence.clear();
+        self.open_suspects.clear();
         self.brake.clear();
         self.candidates.close();
         self.inventories.clear();

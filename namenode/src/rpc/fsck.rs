@@ -99,7 +99,7 @@ fn walk(
         for finding in findings {
             match finding {
                 PathFinding { kind: FindingKind::Block { block, ref row, .. }, .. }
-                    if request.verify && row.state == BlockState::Committed =>
+                    if request.verify && verifier::can_verify(service, row) =>
                 {
                     verifier.begin(service, &facts, block, row.clone(), finding);
                 }

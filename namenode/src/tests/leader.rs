@@ -244,7 +244,7 @@ async fn reports_on_foreign_replicas_are_ignored() {
         block: block.block,
         generation: block.generation,
         length: 1000,
-        cancels_deletion: false,
+        ..Default::default()
     };
     let loss_result = v1::TaskResult {
         task: Some(v1::Task { kind: Some(TaskKind::Check(check)) }),

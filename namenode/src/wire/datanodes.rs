@@ -154,6 +154,8 @@ pub(crate) enum TaskOutcome {
     /// A replica was verified. The code gives its defect, or the reason why it could not be read.
     Checked {
         replica: ReportedReplica,
+        /// Whether only the visible bytes of an open block were read.
+        is_open: bool,
         error: Option<Code>,
     },
     Offered {
@@ -238,6 +240,7 @@ pub(crate) fn task_outcome(wire: v1::TaskResult) -> Result<TaskOutcome, WireErro
         }
         Kind::Check(check) => Ok(TaskOutcome::Checked {
             replica: replica(&check.storage, check.block, check.generation, "CheckReplica")?,
+            is_open: check.is_open,
             error: code,
         }),
         Kind::Offer(offer) => Ok(TaskOutcome::Offered {

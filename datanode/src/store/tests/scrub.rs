@@ -1,5 +1,8 @@
 //! Tests of incremental verification and of the persistent scrub progress.
 
+use types::Code;
+use types::inventory::Bucket;
+
 use super::*;
 use crate::identity::SCRUB_FILE;
 
@@ -19,6 +22,12 @@ fn with_complete_replica() -> VolumeFixture {
     fixture.append(1, packet(0, &bytes[..1 << 20], Flags::NONE)).expect("stores");
     fixture.append(1, packet(1 << 20, &bytes[1 << 20..], Flags::FINISH)).expect("finishes");
     fixture
+}
+
+impl VolumeFixture {
+    fn layout_of_open_replica(&self) -> ReplicaLayout {
+        self.volume.open_replica(block(), GenStamp::FIRST).expect("opens").layout()
+    }
 }
 
 /// Returns the offset of the first damaged piece, if a second read confirms the damage.
@@ -67,12 +76,30 @@ fn concurrent_truncation_or_deletion_is_not_damage() {
     verifier.next_piece().expect_err("the replica was truncated");
     assert!(!fixture.volume.is_damaged(block(), GenStamp::FIRST, 0).expect("no IO error"));
     assert!(fixture.volume.begin_verify(block(), GenStamp::FIRST).expect("no IO error").is_none());
-    assert!(
-        fixture.volume.begin_verify(block(), GenStamp::new(2)).expect("no IO error").is_none(),
-        "an incomplete replica must be skipped"
-    );
     fixture.volume.delete(block(), GenStamp::new(2)).expect("deletes");
     assert!(!fixture.volume.is_damaged(block(), GenStamp::new(2), 0).expect("no IO error"));
+}
+
+#[test]
+fn open_replica_is_scrubbed_while_it_has_a_writer() {
+    let fixture = VolumeFixture::with_acked_bytes(&content(5000));
+    let listed = |volume: &Volume| volume.replicas_to_scrub(Bucket::of(block())).expect("lists");
+    assert_eq!((listed(&fixture.volume), find_damage(&fixture.volume)), (vec![(block(), GenStamp::FIRST)], None));
+    flip_byte(&fixture.writing_path(1), fixture.layout_of_open_replica().data(7));
+    assert_eq!(find_damage(&fixture.volume), Some(0));
+    let fixture = fixture.restart();
+    assert_eq!((listed(&fixture.volume), find_damage(&fixture.volume)), (Vec::new(), None));
+}
+
+#[test]
+fn check_of_an_open_replica_covers_the_visible_chunks() {
+    let fixture = VolumeFixture::with_acked_bytes(&content(9000));
+    let check = |length| {
+        fixture.volume.verify_visible(block(), GenStamp::FIRST, ByteSize::new(length)).err().map(|error| error.code())
+    };
+    assert_eq!([1, 9000, 9001].map(check), [None, None, Some(Code::NoSuchBlock)]);
+    flip_byte(&fixture.writing_path(1), fixture.layout_of_open_replica().data(8500));
+    assert_eq!([8192, 8193].map(check), [None, Some(Code::Corrupt)]);
 }
 
 #[test]
@@ -100,7 +127,7 @@ fn scrub_progress_survives_restart() {
 #[test]
 fn empty_volume_has_no_unverified_age() {
     let fixture = with_complete_replica();
-    types::inventory::Bucket::all().for_each(|bucket| drop(fixture.volume.count(bucket).expect("counts")));
+    Bucket::all().for_each(|bucket| drop(fixture.volume.count(bucket).expect("counts")));
     assert!(!fixture.volume.scrub_progress().oldest_unverified.is_zero());
     fixture.volume.delete(block(), GenStamp::FIRST).expect("deletes");
     assert!(fixture.volume.scrub_progress().oldest_unverified.is_zero());

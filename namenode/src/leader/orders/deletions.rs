@@ -79,7 +79,7 @@ impl DatanodeOrders {
         let key = (location.storage, block, row.generation);
         if checks.get(location.node, &key).is_none_or(|check| !check.cancels_deletion) {
             checks.remove(&key);
-            checks.entry(location.node, key, || CheckOrder { length: row.length, cancels_deletion: true });
+            checks.entry(location.node, key, || CheckOrder { cancels_deletion: true, ..CheckOrder::new(row.length) });
         }
     }
 }

@@ -1,12 +1,14 @@
 //! Counts the redundancy of open blocks with acknowledged bytes, and recalls those that need repair, which copies only committed blocks.
 //!
-//! An idle writer notices neither a silent host, nor that a datanode has returned to a cluster in which its block had too few.
+//! An idle writer notices neither a silent host, nor that a datanode has returned to a cluster in which its block had too few. No
+//! writer notices a damaged replica.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use namespace::query::{self, OpenBlock, OpenBlockCursor};
 use namespace::repair;
+use namespace::row::BlockState;
 use namespace::view::{View, ViewError};
 use tracing::info;
 use types::{BlockId, InodeId};
@@ -58,9 +60,12 @@ impl LeaderTask for OpenBlockMonitor {
         let state = guard.snapshot();
         let topology = ctx.datanodes.topology();
         let may_repair = !ctx.is_suspended(Some(BackgroundTask::Repair));
-        for open in self.pass.cursor.next_blocks(&state, PAGE)? {
+        let suspects = &ctx.status.open_suspects;
+        for mut open in self.pass.cursor.next_blocks(&state, PAGE)? {
+            suspects.discount(open.block, &mut open.row);
             self.pass.counts.add_redundancy(&open.row, &topology.health);
-            if may_repair && repair::awaits_commit(open.block, &open.row, &topology.repair) {
+            let awaits_commit = || repair::awaits_commit(open.block, &open.row, &topology.repair);
+            if may_repair && (suspects.contains(open.block) || awaits_commit()) {
                 self.recall(ctx, open, now);
             }
         }
@@ -101,14 +106,37 @@ impl OpenBlockMonitor {
     fn end_pass(&mut self, ctx: &LeaderContext, state: &dyn View) -> Result<(), ViewError> {
         let OpenBlockPass { mut counts, awaiting_commit, overdue, work_time, .. } = std::mem::take(&mut self.pass);
         self.recent_recalls.retain(|_, sent| sent.elapsed() < RECALL_INTERVAL);
-        self.recalled.retain(|block, _| awaiting_commit.contains(block) || ctx.status.orders.is_copying(*block));
+        let suspects = &ctx.status.open_suspects;
+        self.recalled.retain(|block, _| {
+            awaiting_commit.contains(block) || suspects.contains(*block) || ctx.status.orders.is_copying(*block)
+        });
+        verify_committed_suspects(ctx, state)?;
         // The next scan may be hours away, and the cluster must not look healthy between the commit and the copy.
         let facts = ctx.datanodes.health_facts();
         for block in self.recalled.keys().filter(|block| !awaiting_commit.contains(block)) {
-            query::block(state, *block)?.iter().for_each(|row| counts.add_redundancy(row, &facts));
+            if let Some(mut row) = query::block(state, *block)?.filter(|row| row.state == BlockState::Committed) {
+                suspects.discount(*block, &mut row);
+                counts.add_redundancy(&row, &facts);
+            }
         }
         ctx.status.redundancy.set_open(counts, overdue);
         self.next_pass = Instant::now() + POLL_INTERVAL.max(work_time * PAUSE_FACTOR);
         Ok(())
     }
+}
+
+/// Orders the verification of the suspect replicas whose blocks are committed, and forgets those that are not listed any more.
+fn verify_committed_suspects(ctx: &LeaderContext, state: &dyn View) -> Result<(), ViewError> {
+    for block in ctx.status.open_suspects.blocks() {
+        let row = query::block(state, block)?;
+        ctx.status.open_suspects.retain(block, |storage| {
+            let Some(row) = &row else { return false };
+            let Some(location) = row.replicas.iter().find(|location| location.storage == storage) else { return false };
+            if row.state == BlockState::Committed {
+                ctx.status.orders.check(*location, block, row.generation, row.length);
+            }
+            true
+        });
+    }
+    Ok(())
 }

@@ -9,11 +9,11 @@ use namespace::command::{
     ReportBadReplica,
 };
 use namespace::deletion::ReplicaEvidence;
-use namespace::row::{BlockLocation, BlockState, ReplicaCondition};
+use namespace::row::{BlockLocation, BlockRow, BlockState, ReplicaCondition};
 use namespace::view::ViewError;
 use namespace::{margin, query, restore};
 use tracing::{debug, info, warn};
-use types::{Code, ErrorKind, NodeId, StorageId};
+use types::{Code, ErrorKind, GenStamp, NodeId, StorageId};
 
 use super::{BackgroundTask, LeaderTask, NextStep};
 use crate::leader::context::LeaderContext;
@@ -21,6 +21,7 @@ use crate::leader::events::GatheredReplica;
 use crate::leader::events::MovedReplica;
 use crate::leader::events::RoundEvents;
 use crate::leader::events::{StepOutcome, StepResult, StripeResult};
+use crate::leader::open_suspects::Reporter;
 use crate::wire::{ReportedReplica, TaskOutcome};
 
 pub(super) struct ReplicaReports;
@@ -42,7 +43,9 @@ impl LeaderTask for ReplicaReports {
         for replica in std::mem::take(&mut events.bad) {
             warn!(block = %replica.block, storage = %replica.storage, "replica is damaged");
             record_evidence(ctx, &replica, Some(Code::Corrupt));
-            batch.report_bad(replica);
+            if let Some(row) = query::block(&ctx.store.state().snapshot(), replica.block)? {
+                batch.report_bad(ctx, replica, &row);
+            }
         }
         for (node, outcome) in std::mem::take(&mut events.outcomes) {
             batch.handle_outcome(ctx, node, outcome, events)?;
@@ -56,8 +59,13 @@ impl LeaderTask for ReplicaReports {
 }
 
 impl ReportBatch {
-    fn report_bad(&mut self, ReportedReplica { storage, block, generation }: ReportedReplica) {
-        self.commands.push(Command::ReportBadReplica(ReportBadReplica { block, generation, storage }));
+    fn report_bad(&mut self, ctx: &LeaderContext, replica: ReportedReplica, row: &BlockRow) {
+        let ReportedReplica { storage, block, generation } = replica;
+        if is_committed_as(row, generation) {
+            self.commands.push(Command::ReportBadReplica(ReportBadReplica { block, generation, storage }));
+        } else {
+            suspect_open(ctx, &replica, row, Reporter::Holder);
+        }
     }
 
     fn handle_outcome(
@@ -84,9 +92,18 @@ impl ReportBatch {
                 ctx.metrics.task_failed("delete");
                 warn!(%node, block = %replica.block, error, "replica deletion failed");
             }
-            TaskOutcome::Checked { replica, error } => {
+            TaskOutcome::Checked { replica, is_open: true, error } => {
+                orders.finish_check(replica.storage, replica.block, replica.generation, error);
+                if let Some(ErrorKind::Corrupt | ErrorKind::NotFound) = error.map(Code::kind)
+                    && let Some(row) = query::block(&ctx.store.state().snapshot(), replica.block)?
+                {
+                    suspect_open(ctx, &replica, &row, Reporter::Holder);
+                }
+            }
+            TaskOutcome::Checked { replica, is_open: false, error } => {
                 let ReportedReplica { storage, block, generation } = replica;
                 orders.finish_check(storage, block, generation, error);
+                ctx.status.open_suspects.retain(block, |suspect| suspect != storage);
                 record_evidence(ctx, &replica, error);
                 self.handle_verification(ctx, replica, error)?;
             }
@@ -180,7 +197,7 @@ impl ReportBatch {
             }
             Some(kind @ (ErrorKind::Corrupt | ErrorKind::NotFound)) => {
                 warn!(%block, %storage, ?kind, "replica is lost");
-                self.report_bad(replica);
+                self.report_bad(ctx, replica, &row);
             }
             None if ctx.level >= margin::SINCE && row.bad.iter().any(|location| location.storage == storage) => {
                 info!(%block, %storage, "a replica that was marked as damaged is intact");
@@ -224,10 +241,24 @@ fn record_evidence(ctx: &LeaderContext, replica: &ReportedReplica, error: Option
 fn verify_suspected(ctx: &LeaderContext, replica: &ReportedReplica) -> Result<(), ViewError> {
     let ReportedReplica { storage, block, generation } = *replica;
     let Some(row) = query::block(&ctx.store.state().snapshot(), block)? else { return Ok(()) };
-    let location = row.replicas.iter().find(|location| location.storage == storage);
-    if let Some(location) = location.filter(|_| row.state == BlockState::Committed && row.generation == generation) {
+    if !is_committed_as(&row, generation) {
+        suspect_open(ctx, replica, &row, Reporter::Reader);
+    } else if let Some(location) = row.replicas.iter().find(|location| location.storage == storage) {
         info!(%block, %storage, "replica unusable; verification ordered");
         ctx.status.orders.check(*location, block, generation, row.length);
     }
     Ok(())
+}
+
+fn is_committed_as(row: &BlockRow, generation: GenStamp) -> bool {
+    row.state == BlockState::Committed && row.generation == generation
+}
+
+/// Keeps a report from the time when a block was open. The replica has carried its bytes into any later generation.
+fn suspect_open(ctx: &LeaderContext, replica: &ReportedReplica, row: &BlockRow, reporter: Reporter) {
+    let ReportedReplica { storage, block, generation } = *replica;
+    if row.generation.continues(generation) && row.replicas.iter().any(|location| location.storage == storage) {
+        info!(%block, %storage, ?reporter, "replica of an open block is suspect");
+        ctx.status.open_suspects.add(block, storage, reporter);
+    }
 }

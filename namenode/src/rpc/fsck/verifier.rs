@@ -8,9 +8,9 @@ use std::time::Instant;
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, unbounded};
 use namespace::fsck::{FsckProgress, PathFinding};
 use namespace::repair::{ClusterFacts, Liveness};
-use namespace::row::{BlockLocation, BlockRow};
+use namespace::row::{BlockLocation, BlockRow, BlockState};
 use tonic::Status;
-use types::{BlockId, ErrorKind};
+use types::{BlockId, ClusterLevel, ErrorKind};
 
 use super::{BatchSender, ServiceContext, batch};
 use crate::leader::VerificationResult;
@@ -18,6 +18,14 @@ use crate::rpc::streaming::{POLL_INTERVAL, PROGRESS_INTERVAL, require_leader, se
 
 /// The number of outstanding verifications at which no more are started.
 const MAX_IN_FLIGHT: usize = 1000;
+
+/// The cluster level from which all datanodes can verify a replica that is being written.
+const OPEN_BLOCKS_SINCE: ClusterLevel = ClusterLevel::new(5);
+
+pub(super) fn can_verify(service: &ServiceContext, row: &BlockRow) -> bool {
+    row.state == BlockState::Committed
+        || row.length.get() > 0 && service.state.progress.level.get() >= OPEN_BLOCKS_SINCE
+}
 
 /// The result of verifying the replicas of one block.
 #[derive(Debug, Default, PartialEq, Eq)]
