@@ -277,8 +277,8 @@ impl Metadata {
         });
     }
 
-    pub(crate) fn deferral(&self) -> Option<&Deferral> {
-        self.deferral.get().map(Arc::as_ref)
+    pub(crate) fn deferral(&self) -> Option<&Arc<Deferral>> {
+        self.deferral.get()
     }
 
     /// Returns whether this handle may make changes under `session`.

@@ -190,6 +190,32 @@ def test_successor_fails_the_next_barrier_if_deferred_changes_were_lost(node, tm
     node.cluster.wait_for_finding("lost-writes", f"{ENDPOINT}.d/ashlar-mount-")
 
 
+def test_successor_does_not_replace_a_file_with_one_whose_content_was_lost(node, tmp_path):
+    with node.published(node.csi.create("replaced", size=1 << 30), tmp_path / "volume", options="durability=fsync") as volume:
+        (volume / "out").mkdir()
+        current, new, intact = (volume / "out" / name for name in ("config", "config.new", "intact"))
+        current.write_text("good")
+        intact.write_text("intact")
+        descriptor = os.open(new, os.O_CREAT | os.O_WRONLY)
+        os.fsync(descriptor)
+        namenode = node.cluster.processes["nn1"]
+        namenode.send_signal(signal.SIGSTOP)
+        try:
+            os.waitpid(namenode.pid, os.WUNTRACED)
+            os.write(descriptor, b"lost")
+            os.close(descriptor)
+            node.kill_mounts()
+        finally:
+            namenode.send_signal(signal.SIGCONT)
+        assert errno_of(os.rename, new, current) == "EIO"
+        assert current.read_text() == "good"
+        intact.rename(volume / "out" / "renamed")
+        directory = os.open(volume / "out", os.O_RDONLY)
+        assert errno_of(os.fsync, directory) == "EIO"
+        os.close(directory)
+        new.rename(volume / "out" / "empty")
+
+
 def test_open_sees_a_change_that_was_made_while_no_mount_ran(node, tmp_path):
     with node.published(node.csi.create("changed"), tmp_path / "volume") as volume:
         (volume / "file").write_text("short")

@@ -17,6 +17,8 @@ impl Client {
     /// other client uses. It is durable after [`Self::sync_changes`], and normally within a second. Other clients never
     /// see an older state, because they wait for the commit. The totals in
     /// [`Attributes::usage`](crate::Attributes::usage) may lag behind.
+    ///
+    /// A file that has lost a change cannot be renamed or linked until `sync_changes` has returned the loss.
     pub fn defer_changes(&self) {
         self.0.metadata.defer_changes(wire::principal(&self.0.config.user));
     }
@@ -67,6 +69,23 @@ impl Client {
     pub async fn sync_file_changes(&self, file: InodeId) -> Result<(), Error> {
         let Some(deferral) = self.0.metadata.deferral() else { return Ok(()) };
         deferral.sync_file(&self.0.metadata, file).await.map_err(|fault| Error::new("sync", file, fault))
+    }
+
+    /// Returns a future that ends when the changes that are deferred now are committed or lost, or `None` if there are
+    /// none. Unlike [`Self::sync_changes`], it neither hastens the commit nor counts as the report of a loss.
+    ///
+    /// The future fails if `file` has lost a change.
+    pub fn outcome_of_changes(&self, file: InodeId) -> Option<impl Future<Output = Result<(), Error>> + Send + use<>> {
+        let outcome = self.0.metadata.deferral()?.clone().outcome(file)?;
+        Some(async move { outcome.await.map_err(|fault| Error::new("commit", file, fault)) })
+    }
+
+    /// Treats `files` as if this client had lost changes of them. It is for the successor of a process that ended with
+    /// deferred changes, and has no effect before [`Self::defer_changes`].
+    pub fn add_lost_changes(&self, files: Vec<InodeId>) {
+        if let Some(deferral) = self.0.metadata.deferral() {
+            deferral.add_losses(files);
+        }
     }
 
     /// Returns the delegated directories that have lost changes since the last call, each with the number lost.

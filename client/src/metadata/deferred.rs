@@ -10,7 +10,7 @@
 //!    command.
 //! 4. A delegation is returned after its changes.
 //! 5. If a change is refused, the later changes of its delegation are dropped too. The loss is logged, and reported by
-//!    [`Deferral::sync`].
+//!    [`Deferral::sync`]. Until then, a file that has lost a change gets no other name.
 
 mod access_times;
 mod cache;
@@ -19,6 +19,7 @@ pub(crate) mod clock;
 mod committer;
 mod directory;
 mod footprint;
+mod lost_files;
 mod queries;
 mod queue;
 mod reservation;
@@ -137,6 +138,7 @@ impl Deferral {
         let committed_key = metadata.committed_key.as_deref().unwrap_or_default();
         let mut previous_miss = None;
         for _ in 0..MAX_MISSES {
+            self.check_sources(metadata, &op).await?;
             let now = (clock::now(), SystemTime::now().into());
             let miss = match self.update(|state| state.serve_locally(&op, scope, principal, committed_key, now)) {
                 Ok(reply) => return reply,
@@ -181,6 +183,7 @@ impl Deferral {
                 let mut command = DirectCommand { deferral: self, ticket, is_decided: false };
                 let reads = if let Op::NoteReads(request) = &op { request.reads.clone() } else { Vec::new() };
                 self.flush(metadata, barrier).await?;
+                self.check_sources(metadata, &op).await.inspect_err(|_| command.is_decided = true)?;
                 let clock_floor = self.state().reservation.clock_floor();
                 let reply = metadata.send(op, scope).await;
                 if !reads.is_empty() {
@@ -311,6 +314,21 @@ impl Deferral {
     pub(crate) async fn sync_file(&self, metadata: &Metadata, inode: InodeId) -> Result<(), Fault> {
         self.commit_queued(metadata).await?;
         self.state().queue.take_file_loss(inode).map_or(Ok(()), Err)
+    }
+
+    /// Waits until the changes that are queued now have left the queue, without hastening them, and returns a loss of
+    /// `file`. Returns `None` if nothing is queued or lost.
+    pub(crate) fn outcome(self: Arc<Self>, file: InodeId) -> Option<impl Future<Output = Result<(), Fault>>> {
+        let sequence = self.state().queue.last_pending_change()?;
+        let mut completed = self.completed.subscribe();
+        Some(async move {
+            drop(completed.wait_for(|completed| *completed >= sequence).await);
+            self.state().queue.loss_of(file).map_or(Ok(()), Err)
+        })
+    }
+
+    pub(crate) fn add_losses(&self, files: Vec<InodeId>) {
+        self.state().queue.add_losses(files, Fault::SessionLost);
     }
 
     pub(crate) fn take_lost_changes(&self) -> Vec<(InodeId, usize)> {

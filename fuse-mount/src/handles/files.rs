@@ -22,6 +22,7 @@ use crate::handles::holds::{FileHold, HoldRegistry};
 use crate::handles::locks::LockManager;
 use crate::handles::mount_fence::MountFence;
 use crate::handles::open_ahead::OpenAhead;
+use crate::handles::uncommitted::UncommittedFiles;
 use crate::handles::write_sessions::WriteSessions;
 use crate::handles::writers::{LedgerEntry, WriterLedger};
 use crate::model::errno::FuseError;
@@ -120,6 +121,7 @@ pub(crate) struct FileTable {
     pub(crate) disabled_users: Arc<DisabledUsers>,
     /// The ledger of writers; `None` without a keeper.
     pub(crate) writers: Option<Arc<WriterLedger>>,
+    pub(super) uncommitted: Option<Arc<UncommittedFiles>>,
 }
 
 impl FileTable {
@@ -142,6 +144,7 @@ impl FileTable {
             admission: WriteAdmission::new(client.clone(), coherence.clone(), outage.clone(), write_back.clone()),
             locks: LockManager::new(client.clone(), coherence.clone(), options.timeout, fence),
             disabled_users: DisabledUsers::new(client.clone(), write_back.clone()),
+            uncommitted: writers.clone().map(|ledger| UncommittedFiles::new(client.clone(), ledger)),
             writers,
             write_back,
             client,
@@ -293,14 +296,17 @@ impl FileTable {
     /// Takes over the losses that predecessors have recorded, and starts recording those of this process. `root` is the
     /// mounted directory.
     pub(crate) fn inherit_losses(&self, root: InodeId) {
-        let Some(writers) = &self.writers else { return };
+        let Some((writers, uncommitted)) = self.writers.as_ref().zip(self.uncommitted.as_ref()) else { return };
         let losses = self.write_back.losses();
         losses.observe(writers.flag());
         self.client.observe_pending_changes(writers.flag());
+        let mut has_lost_changes = false;
         writers.take_inherited_flag(|| {
             warn!("an earlier mount process ended with changes that were lost or not committed; the next sync fails");
             losses.add_inherited_changes(root);
+            has_lost_changes = true;
         });
+        uncommitted.inherit(has_lost_changes);
         for inode in writers.lost_files() {
             warn!(%inode, "an earlier mount process ended while writing this file; unsynced writes are lost");
             losses.add_inherited(inode);

@@ -314,6 +314,9 @@ impl FileTable {
     pub(crate) async fn flush(&self, handle: FileHandle, owner: LockOwner) -> Result<(), FuseError> {
         let open_file = self.handle(handle)?;
         let flush_result = self.check_flush(handle, open_file.file.make_durable()).await;
+        if let Some(uncommitted) = self.uncommitted.as_ref().filter(|_| open_file.ledger_entry.is_some()) {
+            uncommitted.record_close(open_file.file.inode);
+        }
         if self.locks.has_locks(open_file.file.inode, owner.0) {
             open_file.file.wait_until_durable().await;
         }
@@ -345,6 +348,9 @@ impl FileTable {
     /// Syncs a directory: commits all deferred changes, and fails if anything was lost that has not been reported.
     pub(crate) async fn barrier(&self, inode: InodeId) -> Result<(), FuseError> {
         let commit_result = self.client.sync_changes(inode).await.map_err(FuseError::from);
+        if let Some(uncommitted) = &self.uncommitted {
+            uncommitted.clear_losses();
+        }
         commit_result.and(self.write_back.losses().barrier().map_err(FuseError::from))
     }
 

@@ -13,5 +13,6 @@ mod mount_fence;
 mod open_ahead;
 pub(crate) mod registration;
 mod scan;
+mod uncommitted;
 mod write_sessions;
 pub(crate) mod writers;

@@ -8,6 +8,8 @@
 //! makes a successor fail its next barrier.
 //!
 //! A *mark* names a file that is open. The kernel serves its cached pages without a request, so a successor must drop them.
+//!
+//! An *uncommitted file* was closed while its content was deferred; see `uncommitted`.
 
 use std::collections::{HashMap, HashSet};
 use std::fs::File;
@@ -27,6 +29,8 @@ const SLOT_SIZE: usize = 16;
 const FLAG: (InodeId, FileHandle) = (InodeId::ROOT, FileHandle(u64::MAX));
 /// The inode field of a mark, for the same reason. Its handle field holds the open file.
 const MARK: InodeId = InodeId::ROOT;
+/// The handle field of an uncommitted file. A successor of version 0.4.0 fails the next sync of that file.
+const UNCOMMITTED: FileHandle = FileHandle(u64::MAX - 1);
 
 /// The ledger of one mount, across its processes.
 #[derive(Debug)]
@@ -43,7 +47,9 @@ struct Slots {
     lost: HashMap<InodeId, Vec<(FileHandle, u64)>>,
     /// The marks of earlier processes, each with its slot.
     inherited_marks: Vec<(InodeId, u64)>,
-    /// The slots of flags and marks, which outlast a handover.
+    /// The uncommitted files of earlier processes, each with its slot.
+    inherited_uncommitted: Vec<(InodeId, u64)>,
+    /// The slots of flags, marks and uncommitted files, which outlast a handover.
     kept: HashSet<u64>,
     /// The recorded handles of this process, by inode and slot.
     unsynced: HashMap<InodeId, HashMap<u64, UnsyncedWrites>>,
@@ -139,6 +145,9 @@ impl WriterLedger {
                     if inode == MARK && (inode, handle) != FLAG {
                         slots.inherited_marks.push((InodeId::new(handle.0), slot));
                         slots.kept.insert(slot);
+                    } else if handle == UNCOMMITTED {
+                        slots.inherited_uncommitted.push((inode, slot));
+                        slots.kept.insert(slot);
                     } else {
                         slots.lost.entry(inode).or_default().push((handle, slot));
                     }
@@ -170,11 +179,27 @@ impl WriterLedger {
         entry
     }
 
-    /// Marks a file as open until the result is dropped.
-    pub(crate) fn mark_open(self: &Arc<Self>, inode: InodeId) -> LedgerEntry {
-        let entry = self.record(MARK, FileHandle(inode.get()));
+    fn record_kept(self: &Arc<Self>, inode: InodeId, handle: FileHandle) -> LedgerEntry {
+        let entry = self.record(inode, handle);
         self.slots.lock().kept.insert(entry.slot);
         entry
+    }
+
+    /// Marks a file as open until the result is dropped.
+    pub(crate) fn mark_open(self: &Arc<Self>, inode: InodeId) -> LedgerEntry {
+        self.record_kept(MARK, FileHandle(inode.get()))
+    }
+
+    /// Records an uncommitted file until the result is dropped.
+    pub(crate) fn mark_uncommitted(self: &Arc<Self>, inode: InodeId) -> LedgerEntry {
+        self.record_kept(inode, UNCOMMITTED)
+    }
+
+    /// Returns the uncommitted files of earlier processes, and their entries.
+    pub(crate) fn take_uncommitted(self: &Arc<Self>) -> (Vec<InodeId>, Vec<LedgerEntry>) {
+        let files = std::mem::take(&mut self.slots.lock().inherited_uncommitted);
+        let entry = |inode, slot| LedgerEntry { ledger: self.clone(), slot, inode, handle: UNCOMMITTED };
+        files.into_iter().map(|(inode, slot)| (inode, entry(inode, slot))).unzip()
     }
 
     /// Returns the files that were open in earlier processes, and their marks.
@@ -209,8 +234,7 @@ impl WriterLedger {
         let ledger = self.clone();
         let mut entry = None;
         move |is_set| {
-            let new_entry = is_set.then(|| ledger.record(FLAG.0, FLAG.1));
-            ledger.slots.lock().kept.extend(new_entry.as_ref().map(|entry| entry.slot));
+            let new_entry = is_set.then(|| ledger.record_kept(FLAG.0, FLAG.1));
             drop(std::mem::replace(&mut entry, new_entry));
         }
     }
@@ -308,6 +332,19 @@ mod tests {
         second.erase_own_handles();
         assert_eq!(successor(&second).take_inherited_marks().0, [open]);
         assert_eq!(successor(&second).take_inherited_marks().0, []);
+    }
+
+    #[test]
+    fn uncommitted_file_passes_to_successors_until_one_drops_its_entry() {
+        let [uncommitted, committed] = [5, 6].map(InodeId::new);
+        let first = Arc::new(WriterLedger::create().expect("a memory file"));
+        let _entry = first.mark_uncommitted(uncommitted);
+        drop(first.mark_uncommitted(committed));
+        let second = successor(&first);
+        assert!(second.lost_files().is_empty());
+        second.erase_own_handles();
+        assert_eq!(successor(&second).take_uncommitted().0, [uncommitted]);
+        assert_eq!(successor(&second).take_uncommitted().0, []);
     }
 
     #[test]

@@ -107,8 +107,12 @@ impl DeferredQueue {
         self.notify_observer();
     }
 
+    const fn is_pending(&self) -> bool {
+        self.modifications > 0 || self.has_unreported_loss()
+    }
+
     fn notify_observer(&mut self) {
-        let is_pending = self.modifications > 0 || self.unreported_loss.is_some();
+        let is_pending = self.is_pending();
         if let Some(observer) = &mut self.observer
             && std::mem::replace(&mut observer.was_pending, is_pending) != is_pending
         {
@@ -122,6 +126,11 @@ impl DeferredQueue {
 
     pub(super) const fn last_change(&self) -> u64 {
         self.last_change
+    }
+
+    /// Returns the sequence number of the newest change, unless all changes are committed or reported as lost.
+    pub(super) fn last_pending_change(&self) -> Option<u64> {
+        self.is_pending().then_some(self.last_change)
     }
 
     /// Returns the sequence number up to which all items have left the queue.
@@ -200,20 +209,36 @@ impl DeferredQueue {
         let changed_inodes =
             lost_items.iter().filter_map(|entry| Some(&entry.change()?.1.changed)).filter(|inodes| !inodes.is_empty());
         let count = changed_inodes.clone().count();
+        self.add_losses(changed_inodes.flatten().copied().collect(), fault);
+        self.lost_count += count;
+        if count > 0 && self.losses_by_directory.len() < MAX_LOSSES {
+            *self.losses_by_directory.entry(InodeId::new(directory)).or_default() += count;
+        }
+        Some((InodeId::new(directory), count))
+    }
+
+    /// Records that these inodes have lost changes.
+    pub(super) fn add_losses(&mut self, inodes: Vec<InodeId>, fault: Fault) {
+        if inodes.is_empty() {
+            return;
+        }
         let fault = Arc::new(fault);
         while self.losses.len() > MAX_LOSSES {
             self.losses.pop_first();
         }
-        self.losses.extend(changed_inodes.flatten().map(|inode| (*inode, fault.clone())));
-        self.lost_count += count;
-        if count > 0 {
-            self.unreported_loss = Some(fault);
-            self.has_failed_a_file_sync = false;
-            if self.losses_by_directory.len() < MAX_LOSSES {
-                *self.losses_by_directory.entry(InodeId::new(directory)).or_default() += count;
-            }
-        }
-        Some((InodeId::new(directory), count))
+        self.losses.extend(inodes.into_iter().map(|inode| (inode, fault.clone())));
+        self.unreported_loss = Some(fault);
+        self.has_failed_a_file_sync = false;
+        self.notify_observer();
+    }
+
+    pub(super) const fn has_unreported_loss(&self) -> bool {
+        self.unreported_loss.is_some()
+    }
+
+    /// Returns a loss of this inode that neither its own sync nor a barrier has reported.
+    pub(super) fn loss_of(&self, inode: InodeId) -> Option<Fault> {
+        self.losses.get(&inode).filter(|_| self.has_unreported_loss()).cloned().map(Fault::ChangeLost)
     }
 
     fn release(&mut self, entry: &QueuedItem) {
@@ -280,6 +305,17 @@ mod tests {
         assert_eq!(reported(), [true]);
         assert!(queue.take_loss(InodeId::ROOT).is_some());
         assert_eq!(reported(), [false]);
+    }
+
+    #[test]
+    fn loss_of_a_file_lasts_until_its_sync_or_a_barrier() {
+        let [synced, other, intact] = [5, 6, 7].map(InodeId::new);
+        let mut queue = DeferredQueue::default();
+        queue.add_losses(vec![synced, other], Fault::SessionLost);
+        assert!(queue.take_file_loss(synced).is_some());
+        assert_eq!([synced, other, intact].map(|file| queue.loss_of(file).is_some()), [false, true, false]);
+        assert!(queue.take_loss(InodeId::ROOT).is_some());
+        assert!(queue.loss_of(other).is_none() && queue.last_pending_change().is_none());
     }
 
     #[test]

@@ -373,11 +373,7 @@ impl<'a> MountProgram<'a> {
         let (id, length) = (self.context.history.new_id(), self.context.length());
         let temporary = format!("{name}.{id}");
         let file = self.kernel.create(&temporary, self.owner)?;
-        let mut written = file.write(0, &payload::bytes(id, 0..length));
-        // A program that outlives its mount could otherwise rename a file whose content is lost.
-        if written.is_ok() && self.is_deferred() && self.context.host.has_keeper() {
-            written = self.count_sync(|| file.sync()).0;
-        }
+        let written = file.write(0, &payload::bytes(id, 0..length));
         written.and(file.close())?;
         let change = self.context.begin_with_id(id, Effect::Replace(Some(length)), None);
         self.finish_change(change, self.kernel.rename(&temporary, name))
