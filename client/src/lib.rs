@@ -121,7 +121,7 @@ pub use model::config::{Config, ReadFrom, User};
 pub use model::error::Error;
 pub use model::feed::{ChangeFeed, EventPage, FeedEvent, FeedRetention};
 pub use model::lock::{HeldLock, LockFamily, LockKind, LockRequest};
-pub use model::named_key::EncryptedDirectory;
+pub use model::named_key::{DirectoryKeyMode, EncryptedDirectory, EncryptionKeyVersion};
 pub use model::options::ContentOptions;
 pub use model::options::{
     AppendOptions, AttrChange, CreateOptions, HandleOptions, MkdirOptions, NewHandleFile, NodeOptions, ReleasedHandles,

@@ -22,8 +22,8 @@ const CLIENT: Layers = &[
     ("client", &["model", "metadata", "blocks"]),
     ("files", &["model", "metadata", "blocks", "client"]),
     ("objects", &["model", "metadata", "client", "files"]),
-    ("snapshot_copy", &["model", "metadata", "client", "files", "objects"]),
     ("admin", &["model", "metadata", "client"]),
+    ("snapshot_copy", &["model", "metadata", "client", "files", "objects", "admin"]),
     ("health", &["model", "client", "files", "snapshot_copy", "admin"]),
 ];
 

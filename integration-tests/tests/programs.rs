@@ -285,6 +285,16 @@ fn encryption_erasure() -> Result<()> {
 }
 
 #[test]
+fn encryption_recipes() -> Result<()> {
+    run("encryption/run.sh recipes", &[])
+}
+
+#[test]
+fn encryption_search() -> Result<()> {
+    run("encryption/run.sh search", &[])
+}
+
+#[test]
 fn encryption_vault() -> Result<()> {
     run("encryption/run.sh vault", &[])
 }

@@ -5,12 +5,13 @@
 //! 3. A version that this member has prepared, or that a key file wraps, is usable as soon as its row is visible.
 
 mod refresh;
+mod reload;
 mod secrets;
 mod status;
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use encryption::{KeyId, KeySecret, SecretSource};
@@ -21,6 +22,7 @@ use nonpoison::{Mutex, RwLock};
 use tokio::sync::{Notify, Semaphore};
 use types::ClusterId;
 
+pub use self::reload::EncryptionSettingsSource;
 use self::secrets::SecretTable;
 use self::status::KeyringProblems;
 
@@ -28,7 +30,10 @@ use self::status::KeyringProblems;
 #[derive(Debug)]
 pub(crate) struct Keyring {
     cluster: ClusterId,
-    pub(crate) master_keys: MasterKeys,
+    master_keys: RwLock<Arc<MasterKeys>>,
+    pub(crate) settings_source: OnceLock<Box<dyn EncryptionSettingsSource>>,
+    /// Notified when a reload may have added a key service.
+    reloaded: Notify,
     /// Allows the leader one change at a time.
     pub(crate) changes: Semaphore,
     secrets: RwLock<SecretTable>,
@@ -48,12 +53,18 @@ impl Keyring {
     pub(crate) fn new(cluster: ClusterId, master_keys: MasterKeys) -> Self {
         Self {
             cluster,
-            master_keys,
+            master_keys: RwLock::new(Arc::new(master_keys)),
+            settings_source: OnceLock::new(),
+            reloaded: Notify::new(),
             changes: Semaphore::new(1),
             secrets: RwLock::default(),
             problems: Mutex::default(),
             refresh_needed: Notify::new(),
         }
+    }
+
+    pub(crate) fn master_keys(&self) -> Arc<MasterKeys> {
+        self.master_keys.read().clone()
     }
 
     /// Returns the rows of all keys. They are at least as new as the state.
@@ -67,7 +78,7 @@ impl Keyring {
 
     /// Returns whether the cluster has keys, or this member can create some.
     pub(crate) fn may_encrypt(&self) -> bool {
-        self.master_keys.current().is_ok() || !self.secrets.read().rows.keys.is_empty()
+        self.master_keys.read().current().is_ok() || !self.secrets.read().rows.keys.is_empty()
     }
 
     /// Replaces all rows with those of a newer state.
@@ -97,9 +108,10 @@ impl Keyring {
         let Some(wrapped) = secrets.rows.versions.get(&id).map(|row| row.wrapped.clone()) else {
             return secrets.forget(id);
         };
-        let unwrap = || self.master_keys.unwrap_locally(&wrapped.master_key, &self.binding(id), &wrapped.ciphertext);
+        let unwrap = || self.master_keys().unwrap_locally(&wrapped.master_key, &self.binding(id), &wrapped.ciphertext);
         let result = secrets.take_prepared(id, &wrapped).map(Ok).or_else(unwrap);
-        if !matches!(result, Some(Ok(_))) {
+        // A refresh also drops a master key that a reload has retained.
+        if !matches!(result, Some(Ok(_))) || self.master_keys.read().has_retained() {
             self.refresh_needed.notify_one();
         }
         match result {
@@ -113,9 +125,10 @@ impl Keyring {
         &self,
         secrets: &[(KeyVersionId, KeySecret)],
     ) -> Result<Vec<(KeyVersionId, WrappedSecret)>, MasterKeyError> {
-        let master_key = self.master_keys.current()?;
+        let master_keys = self.master_keys();
+        let master_key = master_keys.current()?;
         let bound: Vec<_> = secrets.iter().map(|(id, secret)| (self.binding(*id), secret.clone())).collect();
-        let ciphertexts = self.master_keys.wrap(&bound).await?.into_iter();
+        let ciphertexts = master_keys.wrap(&bound).await?.into_iter();
         let wrapped = ciphertexts.map(|ciphertext| WrappedSecret { master_key: master_key.to_owned(), ciphertext });
         Ok(secrets.iter().map(|(id, _)| *id).zip(wrapped).collect())
     }
@@ -126,7 +139,7 @@ impl Keyring {
         master_key: &str,
         versions: Vec<(KeyVersionId, WrappedSecret)>,
     ) -> Result<(), MasterKeyError> {
-        let results = self.unwrap(master_key, &versions).await;
+        let results = self.unwrap(&self.master_keys(), master_key, &versions).await;
         let mut secrets = self.secrets.write();
         let now = Instant::now();
         secrets.expire_prepared(now);
@@ -138,12 +151,13 @@ impl Keyring {
 
     async fn unwrap(
         &self,
+        master_keys: &MasterKeys,
         master_key: &str,
         versions: &[(KeyVersionId, WrappedSecret)],
     ) -> Vec<Result<KeySecret, MasterKeyError>> {
         let bound: Vec<_> =
             versions.iter().map(|(id, wrapped)| (self.binding(*id), wrapped.ciphertext.clone())).collect();
-        self.master_keys.unwrap(master_key, &bound).await
+        master_keys.unwrap(master_key, &bound).await
     }
 
     const fn binding(&self, (key, version): KeyVersionId) -> KeyBinding {

@@ -58,12 +58,15 @@ use tokio_util::task::TaskTracker;
 use tracing::{info, warn};
 use types::ClusterLevel;
 
+use crate::keyring::Keyring;
 use crate::member::failure::FailureReporter;
 use crate::metrics::NamenodeMetrics;
 use crate::rpc::parts::ServiceLifetime;
 use crate::start::NamenodeThreads;
 use crate::state::raft::RaftHandle;
 
+pub use keyring::EncryptionSettingsSource;
+pub use master_keys::EncryptionSettings;
 pub use member::failure::NamenodeFailure;
 pub use member::identity::{Founder, IdentityError, found, join};
 pub use probe::Probe;
@@ -109,6 +112,7 @@ pub enum NamenodeStartError {
 pub struct Namenode {
     address: SocketAddr,
     probe: Probe,
+    keyring: Arc<Keyring>,
     local: Arc<dyn LocalNamenode>,
     failures: FailureReporter,
     stop: DropGuard,
@@ -165,6 +169,7 @@ impl Namenode {
         let cluster = service.member.config.cluster;
         let reporter = failures.clone();
         let probe = Probe::new(&service);
+        let keyring = Arc::clone(&service.keyring);
         let local = Arc::new(rpc::LocalEndpoint::new(&service));
         let server = tokio::spawn(async move {
             if let Err(error) = rpc::serve(service, listener).await {
@@ -172,7 +177,7 @@ impl Namenode {
             }
         });
         info!(node, %cluster, %address, "namenode started");
-        Ok(Self { address, probe, local, failures, stop: stop.drop_guard(), tasks, server, threads })
+        Ok(Self { address, probe, keyring, local, failures, stop: stop.drop_guard(), tasks, server, threads })
     }
 
     /// Returns the address on which the namenode listens.
@@ -183,6 +188,11 @@ impl Namenode {
     /// Returns a handle that refreshes the metrics while the namenode runs.
     pub fn probe(&self) -> Probe {
         self.probe.clone()
+    }
+
+    /// Lets `ashlar admin encryption rewrap --reload` read the master keys from `source`. Only the first call has an effect.
+    pub fn reload_master_keys_from(&self, source: impl EncryptionSettingsSource + 'static) {
+        self.keyring.settings_source.get_or_init(|| Box::new(source));
     }
 
     /// Returns the endpoint for clients in this process.

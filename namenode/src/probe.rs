@@ -21,6 +21,11 @@ impl Probe {
         self.0.upgrade().map(|service| service.sign_on.web_clients()).unwrap_or_default()
     }
 
+    /// Returns whether another member may hold encryption keys that this one lacks, so that it must not be stopped next.
+    pub fn lacks_keys_of_others(&self) -> bool {
+        self.0.upgrade().is_some_and(|service| rpc::lacks_keys_of_others(&service))
+    }
+
     /// Refreshes the gauges. If a read fails, logs the error and keeps the previous values.
     pub async fn observe(&self) {
         let Some(service) = self.0.upgrade() else { return };

@@ -74,6 +74,7 @@ use crate::state::raft::{EntryRequests, NewPeerQueues, ProposalResults, RaftRefu
 pub(crate) use access::{AccessControl, trusted_users};
 pub(crate) use local::LocalEndpoint;
 use parts::{ConnectedClients, MemberContext, ReplicatedState, ServiceLifetime};
+pub(crate) use ranking::lacks_keys_of_others;
 pub(crate) use sign_on::SignOnState;
 pub(crate) use status::{space, status};
 

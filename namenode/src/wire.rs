@@ -421,7 +421,8 @@ fn set_directory_policy(set: v1::SetDirectoryPolicy) -> Result<Command, WireErro
         Setting::StorageClass(_) => DirectorySetting::Class { class: None },
         Setting::EncryptionKey(name) => {
             let name = fields::label(name, "SetDirectoryPolicy.encryption_key")?;
-            return Ok(SetDirectoryKey { place, name: Some(name).filter(|name| !name.is_empty()) }.into());
+            let mode = key_options::directory_key_mode(set.key_mode)?;
+            return Ok(SetDirectoryKey { place, name: Some(name).filter(|name| !name.is_empty()), mode }.into());
         }
     };
     Ok(Command::SetDirectoryPolicy(SetDirectoryPolicy { place, setting }))

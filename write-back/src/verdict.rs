@@ -94,6 +94,7 @@ mod tests {
             Reason::KeyDestroyed,
             Reason::KeyDenied,
             Reason::CustomerKeyRequired,
+            Reason::KeyRequired,
         ];
         for reason in Reason::ALL {
             assert_eq!(

@@ -59,6 +59,16 @@ enum EncryptionCommand {
         #[command(flatten)]
         choosers: ChooserArgs,
     },
+    /// Give a key another name, which requests, policies and mirrors may use
+    Alias {
+        /// Name of the key
+        name: String,
+        /// Its other name
+        alias: String,
+        /// Remove the alias
+        #[arg(long)]
+        remove: bool,
+    },
     /// Add a version of a key for new content; existing content stays readable
     Rotate {
         /// Name of the key
@@ -79,7 +89,11 @@ enum EncryptionCommand {
         yes: bool,
     },
     /// Wrap all keys with the current master key, so that previous ones can be retired
-    Rewrap,
+    Rewrap {
+        /// First make every namenode read [namenode.encryption] again, instead of restarting it
+        #[arg(long)]
+        reload: bool,
+    },
     /// Refuse all access to the content under a key
     Disable {
         /// Name of the key
@@ -137,6 +151,7 @@ impl ChooserArgs {
 #[derive(Debug, Serialize)]
 struct EncryptionKeyView {
     name: String,
+    aliases: Vec<String>,
     id: u32,
     state: &'static str,
     version: Option<u32>,
@@ -156,6 +171,7 @@ impl EncryptionKeyView {
         let EncryptionKeyChoosers { everyone, uids, gids } = choosers;
         Self {
             name,
+            aliases: key.aliases.clone(),
             id,
             state: state.name(),
             version,
@@ -177,13 +193,15 @@ pub(crate) async fn run(config: Config, args: EncryptionArgs) -> Result<(), CliE
         EncryptionCommand::Uses { name, json } => {
             return session::until_interrupted(uses::list(&admin, &name, json)).await;
         }
-        EncryptionCommand::Rewrap => return session::until_interrupted(rewrap(&admin)).await,
+        EncryptionCommand::Rewrap { reload } => return session::until_interrupted(rewrap(&admin, reload)).await,
         EncryptionCommand::Create { name, choosers } => {
             (name, EncryptionKeyChange::Create(choosers.resolve(config).await?))
         }
         EncryptionCommand::Allow { name, choosers } => {
             (name, EncryptionKeyChange::Allow(choosers.resolve(config).await?))
         }
+        EncryptionCommand::Alias { name, alias, remove: false } => (name, EncryptionKeyChange::AddAlias(alias)),
+        EncryptionCommand::Alias { name, alias, remove: true } => (name, EncryptionKeyChange::RemoveAlias(alias)),
         EncryptionCommand::Rotate { name } => (name, EncryptionKeyChange::Rotate),
         EncryptionCommand::Disable { name } => (name, EncryptionKeyChange::Disable),
         EncryptionCommand::Enable { name } => (name, EncryptionKeyChange::Enable),
@@ -205,6 +223,8 @@ async fn apply(admin: &Admin, name: &str, change: EncryptionKeyChange) -> Result
     let result = match change {
         EncryptionKeyChange::Create(_) => format!("is created; it may be chosen by {}", describe(&key.choosers)),
         EncryptionKeyChange::Allow(_) => format!("may be chosen by {}", describe(&key.choosers)),
+        EncryptionKeyChange::AddAlias(alias) => format!("has the alias {alias}"),
+        EncryptionKeyChange::RemoveAlias(alias) => format!("has no alias {alias}"),
         EncryptionKeyChange::Rotate => format!("uses version {} for new content", key.version.unwrap_or_default()),
         EncryptionKeyChange::Destroy | EncryptionKeyChange::DestroyIfUnused => {
             print(format!(
@@ -222,7 +242,10 @@ async fn apply(admin: &Admin, name: &str, change: EncryptionKeyChange) -> Result
     print(format!("encryption key {name} {result}"))
 }
 
-async fn rewrap(admin: &Admin) -> Result<(), CliError> {
+async fn rewrap(admin: &Admin, reloads: bool) -> Result<(), CliError> {
+    if reloads {
+        admin.reload_master_keys().await?;
+    }
     let RewrappedKeys { master_key, versions, absent_members, .. } = admin.rewrap_encryption_keys().await?;
     warn_of_absent(&absent_members);
     print(format!(
@@ -254,7 +277,7 @@ fn table(keys: &[EncryptionKey]) -> Table {
             None => ["-"; 3].map(str::to_owned),
         };
         table.row([
-            key.name.clone(),
+            names(key),
             key.state.name().to_owned(),
             version,
             local_minutes(key.created),
@@ -263,6 +286,13 @@ fn table(keys: &[EncryptionKey]) -> Table {
         ]);
     }
     table
+}
+
+fn names(key: &EncryptionKey) -> String {
+    match key.aliases.is_empty() {
+        true => key.name.clone(),
+        false => format!("{} ({})", key.name, key.aliases.join(", ")),
+    }
 }
 
 fn describe(choosers: &EncryptionKeyChoosers) -> String {

@@ -2,6 +2,7 @@
 
 mod encryption;
 
+use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
 
 use client::{
@@ -167,6 +168,11 @@ pub(crate) async fn run(config: Config, args: FsckArgs) -> Result<(), CliError> 
                 blocks,
                 bytes,
                 plaintext_files,
+                key_versions: fsck
+                    .files_by_key_version()
+                    .iter()
+                    .map(|(key, files)| (key.to_string(), *files))
+                    .collect(),
                 tally,
             };
             array.push(&mut out, &SummaryEntryJson { summary })?;
@@ -174,6 +180,9 @@ pub(crate) async fn run(config: Config, args: FsckArgs) -> Result<(), CliError> 
         }
         None => {
             out.line(format!("checked {}", format_scanned(scanned, sizes)))?;
+            for (version, files) in fsck.files_by_key_version() {
+                out.line(format!("{} under key {version}", count(*files, "file", "files")))?;
+            }
             encryption_counts.remedies().try_for_each(|remedy| out.line(remedy))?;
             out.line(tally.line())?;
             if tally.missing > 0
@@ -316,6 +325,8 @@ struct FsckSummaryJson {
     blocks: u64,
     bytes: u64,
     plaintext_files: u64,
+    /// The number of files for each `NAME@vN`.
+    key_versions: BTreeMap<String, u64>,
     #[serde(flatten)]
     tally: ProblemCounts,
 }

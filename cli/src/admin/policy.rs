@@ -1,5 +1,7 @@
 //! `ashlar admin policy`: cluster-wide policies, and per-directory policies for new files.
 
+mod key;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -12,7 +14,6 @@ use types::{ByteSize, Path};
 use super::admin;
 use crate::base::exit::CliError;
 use crate::base::output::{Align, CommandOutput, Table, count};
-use crate::cluster::directory_keys::describe_other_keys;
 use crate::cluster::remote::{self, RemotePath};
 use crate::cluster::session;
 
@@ -72,6 +73,9 @@ enum PolicyCommand {
         /// Set replication, spread, class or key for new files below this directory
         #[arg(long, value_name = "DIR", value_parser = remote::argument())]
         path: Option<RemotePath>,
+        /// For key: refuse every other key below the directory; --require=false ends that
+        #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+        require: Option<bool>,
     },
     /// Unset a policy, so that the leader's configuration or a parent directory applies
     Unset {
@@ -196,11 +200,16 @@ pub(crate) async fn run(config: Config, args: PolicyArgs) -> Result<(), CliError
         PolicyCommand::Ls { path: Some(path), json } => {
             session::run(config, async move |client| list_directory_policies(client, &path.path, json).await).await
         }
-        PolicyCommand::Set { name: PolicyName::Class, value, path } => set_class(config, Some(&value), path).await,
+        PolicyCommand::Set { name, require: Some(_), .. } if name != PolicyName::Key => {
+            Err(CliError::Usage("--require applies only to the policy key".to_owned()))
+        }
+        PolicyCommand::Set { name: PolicyName::Class, value, path, .. } => set_class(config, Some(&value), path).await,
         PolicyCommand::Unset { name: PolicyName::Class, path } => set_class(config, None, path).await,
-        PolicyCommand::Set { name: PolicyName::Key, value, path } => set_key(config, Some(&value), path).await,
-        PolicyCommand::Unset { name: PolicyName::Key, path } => set_key(config, None, path).await,
-        PolicyCommand::Set { name, value, path: Some(path) } => {
+        PolicyCommand::Set { name: PolicyName::Key, value, path, require } => {
+            key::set(config, &value, path, require).await
+        }
+        PolicyCommand::Unset { name: PolicyName::Key, path } => key::unset(config, path).await,
+        PolicyCommand::Set { name, value, path: Some(path), .. } => {
             let setting = name.parse_setting(Some(&value))?;
             session::run(config, async move |client| set_directory_policy(client, name, &path.path, setting).await)
                 .await
@@ -233,27 +242,6 @@ async fn set_class(config: Config, class: Option<&str>, directory: Option<Remote
     out.flush()
 }
 
-async fn set_key(config: Config, key: Option<&str>, directory: Option<RemotePath>) -> Result<(), CliError> {
-    if key == Some("") {
-        return Err(CliError::Usage("key: the name is empty; to remove the key, use unset".to_owned()));
-    }
-    let path = directory.map_or_else(Path::root, |directory| directory.path);
-    session::run(config, async |client| {
-        client.set_directory_key(&path, key).await?;
-        let mut out = CommandOutput::stdout();
-        out.line(match (key, client.directory_key(&path).await?) {
-            (Some(key), _) => {
-                format!("key is {key} for new files below {path}; for existing ones, see ashlar fs encrypt")
-            }
-            (None, Some((key, from))) => format!("{path} no longer sets key, and inherits {key} from {from}"),
-            (None, None) => format!("{path} no longer sets key; its new files are not encrypted"),
-        })?;
-        describe_other_keys(client, &path).await.iter().try_for_each(|line| out.line(line))?;
-        out.flush()
-    })
-    .await
-}
-
 /// Returns the encryption key of the whole cluster, which is that of its root.
 async fn root_key(config: Config) -> Result<Option<String>, CliError> {
     let client = Client::connect(config).await?;
@@ -278,6 +266,7 @@ async fn list_directory_policies(client: &Client, path: &Path, json: bool) -> Re
     ];
     if client.may_encrypt() {
         rows.push(row("key", client.directory_key(path).await?, None));
+        rows.extend(client.required_key(path).await?.map(|required| row("required_key", Some(required), None)));
     }
     let mut out = CommandOutput::stdout();
     if json {

@@ -8,16 +8,13 @@ use crate::base::output::count;
 /// The number of directories that are named.
 const MAX_NAMED: usize = 20;
 
-/// Returns a line for each directory below `top` that sets another encryption key than `top` has.
+/// Returns a line for each directory below `top` that sets another encryption key than `key`.
 ///
 /// It returns none if they cannot be listed, which needs the superuser.
-pub(crate) async fn describe_other_keys(client: &Client, top: &Path) -> Vec<String> {
-    let Ok((key, mut directories)) = tokio::try_join!(client.directory_key(top), client.encrypted_directories()) else {
-        return Vec::new();
-    };
-    let key = key.map(|(key, _)| key);
-    directories
-        .retain(|directory| directory.path.names().starts_with(top.names()) && Some(&directory.key) != key.as_ref());
+pub(crate) async fn describe_other_keys(client: &Client, top: &Path, key: Option<&str>) -> Vec<String> {
+    let Ok(mut directories) = client.encrypted_directories().await else { return Vec::new() };
+    let is_below = |path: &Path| path != top && path.names().starts_with(top.names());
+    directories.retain(|directory| is_below(&directory.path) && Some(directory.key.as_str()) != key);
     let named = directories.iter().take(MAX_NAMED);
     let mut lines: Vec<_> =
         named.map(|directory| format!("{} sets a key of its own, {}", directory.path, directory.key)).collect();

@@ -59,7 +59,8 @@ pub(crate) async fn run(client: &Client, config: &Config, args: EncryptArgs) -> 
     let result = encryptor.encrypt_all(&roots, &args).await;
     encryptor.progress.end(result.is_ok());
     for root in roots.iter().filter(|root| result.is_ok() && args.recursive && root.attributes.is_directory()) {
-        encryptor.notes.extend(describe_other_keys(client, &root.path).await);
+        let key = client.directory_key(&root.path).await?.map(|(key, _)| key);
+        encryptor.notes.extend(describe_other_keys(client, &root.path, key.as_deref()).await);
     }
     let mut out = CommandOutput::stdout();
     encryptor.notes.iter().try_for_each(|note| out.line(note))?;

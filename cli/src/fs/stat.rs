@@ -39,6 +39,11 @@ struct StorageDetails {
     /// The key of a file, or the key that a directory itself sets for new files.
     #[serde(skip_serializing_if = "Option::is_none")]
     encryption_key: Option<String>,
+    /// The versions that the content of a file needs, as `NAME@vN`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    key_versions: Vec<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_key_required: bool,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     has_customer_key: bool,
 }
@@ -49,15 +54,23 @@ impl StorageDetails {
         if kind != Kind::File && found.attributes.policy.is_none() {
             return Ok(Self::default());
         }
-        let InodeStatus { storage_class: class, encryption_key, has_customer_key, .. } =
+        let InodeStatus { storage_class: class, encryption_key, is_key_required, has_customer_key, .. } =
             client.status(found.place()).await?;
         if kind != Kind::File {
-            return Ok(Self { class, encryption_key, ..Self::default() });
+            return Ok(Self { class, encryption_key, is_key_required, ..Self::default() });
         }
         let class_progress = match client.class_progress(found.place()).await {
             Err(error) if error.code() == Code::NotSupported => return Ok(Self::default()),
             Err(error) if error.is_read_only() => None,
             progress => Some(progress?),
+        };
+        let key_versions = match encryption_key {
+            Some(_) => client.encryption_key_versions(found.place()).await,
+            None => Ok(Vec::new()),
+        };
+        let key_versions = match key_versions {
+            Err(error) if error.code() == Code::NotSupported || error.is_read_only() => Vec::new(),
+            versions => versions?.iter().map(ToString::to_string).collect(),
         };
         if class.is_none() && default.is_none() {
             *default = Some(client.admin().storage_classes().await?.default);
@@ -67,6 +80,8 @@ impl StorageDetails {
             class,
             class_progress,
             encryption_key,
+            key_versions,
+            is_key_required,
             has_customer_key,
         })
     }
@@ -169,6 +184,9 @@ fn table(ResolvedPath { attributes, .. }: &ResolvedPath, details: &StorageDetail
             if let Some(key) = &details.encryption_key {
                 row("encryption key", key.clone());
             }
+            if !details.key_versions.is_empty() {
+                row("key versions", details.key_versions.join(", "));
+            }
             if details.has_customer_key {
                 row("customer key", "required; only S3 requests can supply it".to_owned());
             }
@@ -184,7 +202,8 @@ fn table(ResolvedPath { attributes, .. }: &ResolvedPath, details: &StorageDetail
         let copies = replication.map(|count| format!("replication {count}"));
         let settings = copies.into_iter().chain(spread.map(|spread| format!("spread {spread}")));
         let settings = settings.chain(details.class.as_ref().map(|class| format!("class {class}")));
-        let settings = settings.chain(details.encryption_key.as_ref().map(|key| format!("encryption key {key}")));
+        let mode = if details.is_key_required { " (required)" } else { "" };
+        let settings = settings.chain(details.encryption_key.as_ref().map(|key| format!("encryption key {key}{mode}")));
         row("for new files below", settings.collect::<Vec<_>>().join(", "));
     }
     if let Some(ttl) = attributes.ttl {

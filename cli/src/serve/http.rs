@@ -32,7 +32,12 @@ pub(super) async fn namenode(
     });
     let health_probe = cluster.health_probe();
     let pages = Some(SiteBackend { cluster, config: config.clone(), providers: server.probe().web_clients() });
-    let endpoints = NodeEndpoints { verdict_of: "cluster", registry, refresh_metrics, health_probe, pages };
+    let probe = server.probe();
+    let readiness_probe = Arc::new(move || {
+        probe.lacks_keys_of_others().then_some("this namenode lacks encryption keys that others may hold")
+    });
+    let endpoints =
+        NodeEndpoints { verdict_of: "cluster", registry, refresh_metrics, health_probe, readiness_probe, pages };
     let http = HttpServer::open(settings, endpoints, stop).await.map_err(http_error)?;
     Ok(http.inspect(|http| certificate::watch(http.certificate(), "namenode", http.address(), &config)))
 }
@@ -54,7 +59,14 @@ pub(super) async fn datanode(
         let (is_serving, reasons) = health_source.health();
         async move { HealthVerdict::of(is_serving, reasons) }.boxed()
     });
-    let endpoints = NodeEndpoints { verdict_of: "datanode", registry, refresh_metrics, health_probe, pages: None };
+    let endpoints = NodeEndpoints {
+        verdict_of: "datanode",
+        registry,
+        refresh_metrics,
+        health_probe,
+        readiness_probe: Arc::new(|| None),
+        pages: None,
+    };
     let http = HttpServer::open(settings, endpoints, CancellationToken::new()).await.map_err(http_error)?;
     Ok(http.inspect(|http| certificate::watch(http.certificate(), "datanode", http.address(), config)))
 }

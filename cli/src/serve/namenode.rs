@@ -1,14 +1,35 @@
 //! `ashlar namenode`: runs a namenode.
 
+use std::path::PathBuf;
+
 use futures::TryFutureExt as _;
-use namenode::{Namenode, NamenodeConfig};
+use namenode::{EncryptionSettings, EncryptionSettingsSource, Namenode, NamenodeConfig};
 use prometheus_client::registry::Registry;
 
 use super::{ServerArgs, hdfs, http};
 use crate::base::exit::CliError;
 use crate::base::readiness;
 use crate::base::stop::ShutdownSignal;
-use crate::config::addresses;
+use crate::config::{self, SettingOverride, addresses};
+
+/// The configuration of a running namenode, with the flags of its start.
+#[derive(Debug)]
+pub(super) struct NamenodeConfigFile {
+    pub(super) path: PathBuf,
+    pub(super) overrides: Vec<SettingOverride>,
+    pub(super) master_key_file: Option<PathBuf>,
+}
+
+impl EncryptionSettingsSource for NamenodeConfigFile {
+    fn read(&self) -> Result<Option<EncryptionSettings>, String> {
+        let file = config::load(&self.path, &self.overrides).map_err(|error| error.to_string())?;
+        let mut settings = file.namenode.and_then(|settings| settings.keys.encryption);
+        if let Some(key_file) = &self.master_key_file {
+            settings.get_or_insert_default().master_key_file = Some(key_file.clone());
+        }
+        Ok(settings)
+    }
+}
 
 pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
     let (file, path) = args.load("namenode")?;
@@ -26,6 +47,7 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
         Namenode::start(NamenodeConfig { cluster, namenodes, credentials, old_key, settings }, &mut registry)
             .map_err(failed);
     let server = stop.run_startup(starting).await?;
+    server.reload_master_keys_from(NamenodeConfigFile { path, overrides: args.set.clone(), master_key_file: None });
     let client = client::Config { namenodes: texts, ..file.client };
     let front_ends = async {
         let web = http::namenode(&file.http, registry, &server, client.clone()).await?;

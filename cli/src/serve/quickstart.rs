@@ -333,6 +333,8 @@ impl QuickstartCluster {
             let config = namenode::NamenodeConfig { cluster, namenodes, credentials, old_key, settings };
             let start_result = Namenode::start(config, &mut registry).await;
             let server = start_result.map_err(|error| CliError::Failed(format!("namenode {name}: {error}")))?;
+            let (overrides, master_key_file) = (options.settings.clone(), options.master_key_file.clone());
+            server.reload_master_keys_from(super::namenode::NamenodeConfigFile { path, overrides, master_key_file });
             self.addresses.push((name.clone(), server.address()));
             let web = http::namenode(&file.http, registry, &server, self.client_config()).await;
             self.namenodes.push((name, server));

@@ -2,6 +2,7 @@
 
 pub(crate) mod encryption;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use proto::v1;
@@ -14,6 +15,7 @@ use crate::admin::Admin;
 use crate::admin::protection::{self, Margin};
 use crate::model::error::protocol_fault;
 use crate::model::error::{Error, Fault};
+use crate::model::named_key::EncryptionKeyVersion;
 
 /// The timeout of each batch. A healthy leader reports its progress several times a second.
 const BATCH_TIMEOUT: Duration = Duration::from_secs(30);
@@ -161,11 +163,12 @@ pub struct Fsck {
     stream: Streaming<v1::FsckBatch>,
     done: bool,
     encryption: Vec<EncryptionFinding>,
+    key_versions: BTreeMap<EncryptionKeyVersion, u64>,
 }
 
 impl Fsck {
     pub(crate) const fn new(path: Path, stream: Streaming<v1::FsckBatch>) -> Self {
-        Self { path, stream, done: false, encryption: Vec::new() }
+        Self { path, stream, done: false, encryption: Vec::new(), key_versions: BTreeMap::new() }
     }
 
     /// Returns the findings since the last call and the current progress, or `None` when the check is complete.
@@ -208,8 +211,16 @@ impl Fsck {
         &self.encryption
     }
 
+    /// Returns the number of files with content under each version of a key, when [`Admin::fsck_with_encryption`] is complete.
+    pub const fn files_by_key_version(&self) -> &BTreeMap<EncryptionKeyVersion, u64> {
+        &self.key_versions
+    }
+
     fn decode_batch(&mut self, batch: v1::FsckBatch) -> Result<(Vec<DetailedFinding>, Looked), Fault> {
         self.done = batch.done;
+        for v1::FsckKeyVersion { encryption_key: key, version, files } in batch.key_versions {
+            self.key_versions.insert(EncryptionKeyVersion { key, version }, files);
+        }
         self.encryption = batch.encryption.into_iter().map(encryption::decode).collect::<Result<_, _>>()?;
         let v1::FsckLooked { files, directories, blocks, bytes } = batch.looked.unwrap_or_default();
         let findings = batch.told.into_iter().map(decode_finding).collect::<Result<_, _>>()?;
@@ -261,12 +272,16 @@ impl Admin {
     /// With `blocks`, every block is reported, not only the unhealthy ones. With `verify`, datanodes read every
     /// replica, and any damage they find is repaired. The check changes nothing else and sees one consistent state.
     pub async fn fsck(&self, path: &Path, blocks: bool, verify: bool) -> Result<Fsck, Error> {
-        self.start_fsck(path, v1::FsckRequest { path: path.to_bytes(), blocks, verify, encryption: false }).await
+        self.start_fsck(path, v1::FsckRequest { path: path.to_bytes(), blocks, verify, ..Default::default() }).await
     }
 
     /// Starts a check like [`Self::fsck`] that also returns [`Fsck::encryption_findings`].
     pub async fn fsck_with_encryption(&self, path: &Path, blocks: bool, verify: bool) -> Result<Fsck, Error> {
-        self.start_fsck(path, v1::FsckRequest { path: path.to_bytes(), blocks, verify, encryption: true }).await
+        self.start_fsck(
+            path,
+            v1::FsckRequest { path: path.to_bytes(), blocks, verify, encryption: true, required_keys: true },
+        )
+        .await
     }
 
     async fn start_fsck(&self, path: &Path, request: v1::FsckRequest) -> Result<Fsck, Error> {

@@ -1,11 +1,13 @@
 //! Manages encryption keys. All requests need the superuser, and all changes cluster level 4.
 
+use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::{Duration, SystemTime};
 
+use futures::future::join_all;
 use proto::v1;
-use proto::v1::change_named_key_request::{Change, DestroyIfUnused, Retire, Rotate};
-use types::{NodeId, Timestamp};
+use proto::v1::change_named_key_request::{Alias, Change, DestroyIfUnused, Retire, Rotate};
+use types::{Code, NodeId, Timestamp};
 
 use crate::admin::{Admin, LEADER_TIMEOUT, fault_from_status, with_timeout};
 use crate::boxed;
@@ -24,6 +26,8 @@ pub struct EncryptionKey {
     pub id: u32,
     /// The name. A destroyed key whose name was given to a new one is called `NAME~ID`.
     pub name: String,
+    /// Its other names, which requests, policies and mirrors may use.
+    pub aliases: Vec<String>,
     /// Whether the key is usable.
     pub state: EncryptionKeyState,
     /// The version for new content, from 1, or `None` if the key is destroyed.
@@ -99,6 +103,10 @@ pub enum EncryptionKeyChange {
         /// Whether content under the deleted versions is erased. Otherwise any such content, even in a snapshot, is a refusal.
         force: bool,
     },
+    /// Gives the key another name. Requires cluster level 5.
+    AddAlias(String),
+    /// Reverts `AddAlias`.
+    RemoveAlias(String),
 }
 
 /// The result of [`Admin::change_encryption_key`].
@@ -174,6 +182,12 @@ impl Admin {
             EncryptionKeyChange::Retire { below, force } => {
                 ("retire versions of", Change::Retire(Retire { below, force }), SCAN_TIMEOUT)
             }
+            EncryptionKeyChange::AddAlias(alias) => {
+                ("change", Change::Alias(Alias { alias, removes: false }), LEADER_TIMEOUT)
+            }
+            EncryptionKeyChange::RemoveAlias(alias) => {
+                ("change", Change::Alias(Alias { alias, removes: true }), LEADER_TIMEOUT)
+            }
         };
         let token = RandomState::new().hash_one(SystemTime::now());
         let request = v1::ChangeNamedKeyRequest {
@@ -205,6 +219,35 @@ impl Admin {
             versions,
             absent_members: absent_members.into_iter().map(NodeId::new).collect(),
         })
+    }
+
+    /// Makes every running namenode read its master keys again. One that the new settings lack stays in memory until
+    /// [`Self::rewrap_encryption_keys`] has replaced it, so its file may be lost.
+    ///
+    /// # Errors
+    ///
+    /// Fails, and names the namenodes, if any cannot use its new settings. Such a namenode keeps its old ones.
+    #[boxed]
+    pub async fn reload_master_keys(&self) -> Result<(), Error> {
+        let replies = self.status_of_all_members().await;
+        let running = replies.iter().filter_map(|(address, status)| Some((status.as_ref().ok()?.member.node, address)));
+        let reloads = running.collect::<BTreeMap<_, _>>().into_iter().map(|(node, address)| async move {
+            let reload = async {
+                let request = v1::ReloadKeysRequest { by: self.operator().to_owned() };
+                self.dial(address).await?.reload_keys(request).await.map_err(|status| fault_from_status(&status))
+            };
+            with_timeout(WRAP_TIMEOUT, reload)
+                .await
+                .err()
+                .map(|fault| format!("namenode {} ({address}): {fault}", node.get()))
+        });
+        let results = join_all(reloads).await;
+        let problem = match results.iter().flatten().cloned().collect::<Vec<_>>() {
+            _ if results.is_empty() => "no namenode answers; see ashlar admin status".to_owned(),
+            problems if problems.is_empty() => return Ok(()),
+            problems => problems.join("; "),
+        };
+        Err(Error::new("reload", "the master keys", Fault::refused(Code::PreconditionFailed, problem)))
     }
 
     /// Returns the reason why a restart of a namenode would lose a key that it holds, if there is one.
@@ -249,6 +292,7 @@ fn decode_key(wire: v1::NamedKey) -> Result<EncryptionKey, Fault> {
     Ok(EncryptionKey {
         id,
         name,
+        aliases: wire.aliases,
         state,
         version,
         first_version: first_version.unwrap_or(1),

@@ -33,7 +33,8 @@ impl Client {
             DirectorySetting::Replication(count) => Setting::Replication(count.map_or(0, u32::from)),
             DirectorySetting::Spread(spread) => Setting::Spread(to_wire(spread).into()),
         };
-        let op = v1::SetDirectoryPolicy { place: Some(wire::place(place)), setting: Some(setting) };
+        let op =
+            v1::SetDirectoryPolicy { place: Some(wire::place(place)), setting: Some(setting), ..Default::default() };
         let result = self.send_update(Op::SetDirectoryPolicy(op), place).await;
         result.map_err(|fault| Error::new("set the policy of", place, fault))
     }

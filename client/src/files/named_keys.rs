@@ -1,19 +1,24 @@
 //! The encryption keys of files and directories.
 
+use std::collections::BTreeSet;
+
 use proto::v1;
 use proto::v1::op::Kind as Op;
 use proto::v1::reply::Result as Reply;
 use types::{Code, InodeId, Path, Reason};
 
 use crate::client::Client;
+use crate::files::storage_class::next_offset;
 use crate::metadata::{Metadata, Scope};
 use crate::model::error::{Error, Fault, protocol_fault};
-use crate::model::named_key::{EncryptedDirectory, KeyName, key_name};
+use crate::model::named_key::{DirectoryKeyMode, EncryptedDirectory, EncryptionKeyVersion, KeyName, key_name};
 use crate::model::place::Place;
 use crate::model::wire;
 
 /// The cluster level that introduces encryption.
 const ENCRYPTION_LEVEL: u32 = 4;
+/// The cluster level that introduces required keys and aliases.
+pub(crate) const KEY_LIFECYCLE_LEVEL: u32 = 5;
 /// The maximum length of the name of a key, in bytes.
 const MAX_KEY_NAME: usize = 64;
 
@@ -50,18 +55,52 @@ impl Client {
 
     /// Sets or clears the encryption key of files that are created below a directory. Existing files do not change.
     ///
-    /// It requires the superuser, or the owner if that user may choose both the old and the new key.
+    /// It requires the superuser, or the owner if that user may choose both the old and the new key. A directory that
+    /// [requires](DirectoryKeyMode::Required) its key requires the new one.
     ///
     /// # Errors
     ///
     /// - [`Reason::UnknownKey`] if there is no such key, or [`Reason::KeyDenied`] if the user may not choose it.
+    /// - [`Reason::KeyRequired`] if a directory above it requires another key.
     /// - [`Code::NotSupported`] below cluster level 4.
     pub async fn set_directory_key(&self, place: impl Into<Place>, key: Option<&str>) -> Result<(), Error> {
-        let place = &place.into();
+        self.send_directory_key(&place.into(), key, v1::DirectoryKeyMode::Unspecified).await
+    }
+
+    /// Sets the encryption key of a directory like [`Self::set_directory_key`], in a given mode. Requires cluster level 5.
+    pub async fn set_directory_key_mode(
+        &self,
+        place: impl Into<Place>,
+        key: &str,
+        mode: DirectoryKeyMode,
+    ) -> Result<(), Error> {
+        let mode = match mode {
+            DirectoryKeyMode::Default => v1::DirectoryKeyMode::Default,
+            DirectoryKeyMode::Pinned => v1::DirectoryKeyMode::Pinned,
+            DirectoryKeyMode::Required => v1::DirectoryKeyMode::Required,
+        };
+        self.send_directory_key(&place.into(), Some(key), mode).await
+    }
+
+    async fn send_directory_key(
+        &self,
+        place: &Place,
+        key: Option<&str>,
+        mode: v1::DirectoryKeyMode,
+    ) -> Result<(), Error> {
         let changed = async {
             self.validate_key(key).await?;
+            // An older namenode would ignore the mode.
+            if mode != v1::DirectoryKeyMode::Unspecified && !self.0.metadata.has_level(KEY_LIFECYCLE_LEVEL).await {
+                let message = "a required or pinned key needs cluster level 5; see `ashlar admin upgrade`";
+                return Err(Fault::refused(Code::NotSupported, message));
+            }
             let setting = v1::set_directory_policy::Setting::EncryptionKey(key.unwrap_or_default().to_owned());
-            let op = v1::SetDirectoryPolicy { place: Some(wire::place(place)), setting: Some(setting) };
+            let op = v1::SetDirectoryPolicy {
+                place: Some(wire::place(place)),
+                setting: Some(setting),
+                key_mode: mode.into(),
+            };
             self.send_update(Op::SetDirectoryPolicy(op), place).await
         };
         changed.await.map(drop).map_err(|fault| Error::new("set the policy of", place, fault))
@@ -75,6 +114,61 @@ impl Client {
             Ok(Some((key, parse_path(&policy.encryption_key_from)?)))
         });
         found.map_err(|fault| Error::new("show the policy of", place, fault))
+    }
+
+    /// Returns the encryption key that everything in a directory must have, and the directory that requires it.
+    pub async fn required_key(&self, place: impl Into<Place>) -> Result<Option<(String, Path)>, Error> {
+        let place = &place.into();
+        let found = self.fetch_effective_policy(place).await.and_then(|policy| {
+            let Some(key) = key_name(&policy.required_key) else { return Ok(None) };
+            Ok(Some((key, parse_path(&policy.required_key_from)?)))
+        });
+        found.map_err(|fault| Error::new("show the policy of", place, fault))
+    }
+
+    /// Returns the name and then the aliases of the encryption key that has this name or alias. Every user may call it.
+    ///
+    /// The result is empty if there is no such key, and below cluster level 5, which has no aliases.
+    pub async fn encryption_key_names(&self, name: &str) -> Result<Vec<String>, Error> {
+        if name.len() > MAX_KEY_NAME || !self.may_encrypt() || !self.0.metadata.has_level(KEY_LIFECYCLE_LEVEL).await {
+            return Ok(Vec::new());
+        }
+        let reply =
+            self.0.metadata.call(Op::FindKeyNames(v1::FindKeyNames { name: name.to_owned() }), Scope::Read).await;
+        let names = reply.and_then(|(reply, _)| match reply {
+            Reply::KeyNames(found) => Ok(found.names),
+            other => Err(Metadata::unexpected(&other)),
+        });
+        names.map_err(|fault| Error::new("find", format!("encryption key {name}"), fault))
+    }
+
+    /// Returns the versions of encryption keys that the stored content of a file needs, in order. Open blocks do not count.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`Self::stat`], and [`Code::NotSupported`] below cluster level 5. A file in a snapshot is refused as read-only.
+    pub async fn encryption_key_versions(&self, place: impl Into<Place>) -> Result<Vec<EncryptionKeyVersion>, Error> {
+        let place = &place.into();
+        self.fetch_key_versions(place).await.map_err(|fault| Error::new("find the encryption keys of", place, fault))
+    }
+
+    async fn fetch_key_versions(&self, place: &Place) -> Result<Vec<EncryptionKeyVersion>, Fault> {
+        if !self.0.metadata.has_level(KEY_LIFECYCLE_LEVEL).await {
+            return Err(Fault::refused(Code::NotSupported, "it needs cluster level 5; see `ashlar admin upgrade`"));
+        }
+        let mut versions = BTreeSet::new();
+        let mut next = Some(0);
+        while let Some(offset) = next {
+            let op = Op::FindKeyVersions(v1::FindKeyVersions { place: Some(wire::place(place)), offset });
+            let page = match self.0.metadata.call(op, Scope::Read).await?.0 {
+                Reply::KeyVersions(page) => page,
+                other => return Err(Metadata::unexpected(&other)),
+            };
+            let decode = |v1::key_versions::Version { key, version }| EncryptionKeyVersion { key, version };
+            versions.extend(page.versions.into_iter().map(decode));
+            next = next_offset(offset, page.next)?;
+        }
+        Ok(versions.into_iter().collect())
     }
 
     /// Returns the encryption key that this client would give to a new file. The parents of the file need not exist.

@@ -30,6 +30,8 @@ pub struct InodeStatus {
     pub encryption_key: Option<String>,
     /// Whether that key was chosen for the file instead of inherited. Files from before cluster level 5 count as inheriting.
     pub is_key_chosen: bool,
+    /// Whether the directory itself requires that key for everything below it.
+    pub is_key_required: bool,
     /// The number of changes of the content, which the cluster reports for encrypted files.
     pub(crate) changes: Option<u64>,
     /// Whether the file is an object with a customer key, whose content only an S3 request with that key can read.
@@ -51,6 +53,7 @@ impl InodeStatus {
             storage_class,
             encryption_key,
             is_key_chosen: wire.is_key_chosen,
+            is_key_required: wire.policy.as_ref().is_some_and(|policy| policy.is_key_required),
             changes: wire.changes,
             has_customer_key: wire.has_customer_key,
             object,

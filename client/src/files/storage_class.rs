@@ -105,7 +105,11 @@ impl Client {
         let changed = async {
             let setting = Some(v1::set_directory_policy::Setting::StorageClass(self.validate_class(class).await?));
             self.send_update(
-                Op::SetDirectoryPolicy(v1::SetDirectoryPolicy { place: Some(wire::place(place)), setting }),
+                Op::SetDirectoryPolicy(v1::SetDirectoryPolicy {
+                    place: Some(wire::place(place)),
+                    setting,
+                    ..Default::default()
+                }),
                 place,
             )
             .await
@@ -132,7 +136,7 @@ impl Client {
 }
 
 /// Checks that the next page lies beyond the last one, so that a loop over pages ends.
-fn next_offset(offset: u64, next: Option<u64>) -> Result<Option<u64>, Fault> {
+pub(super) fn next_offset(offset: u64, next: Option<u64>) -> Result<Option<u64>, Fault> {
     match next {
         Some(next) if next <= offset => Err(protocol_fault("the pagination of a file does not advance")),
         next => Ok(next),

@@ -182,6 +182,7 @@ pub(super) fn places(op: &mut Op) -> Vec<&mut v1::Where> {
         Op::FindDirectoryPolicy(op) => [op.place.as_mut(), None],
         Op::SetFileClass(op) => [op.place.as_mut(), None],
         Op::FindClassProgress(op) => [op.place.as_mut(), None],
+        Op::FindKeyVersions(op) => [op.place.as_mut(), None],
         Op::SetTtl(op) => [op.place.as_mut(), None],
         Op::EnableFeed(op) => [op.place.as_mut(), None],
         Op::DisableFeed(op) => [op.place.as_mut(), None],
@@ -267,6 +268,7 @@ pub(super) fn places(op: &mut Op) -> Vec<&mut v1::Where> {
         | Op::ListSubscriptions(_)
         | Op::ReadNotifications(_)
         | Op::ListEncryptedDirectories(_)
+        | Op::FindKeyNames(_)
         | Op::OpenJournal(_)
         | Op::CheckpointJournal(_)
         | Op::CloseJournal(_)

@@ -50,6 +50,8 @@ pub(super) fn name_of(reply: &Reply) -> &'static str {
         Reply::InodeNames(_) => "names of an inode",
         Reply::ClassProgress(_) => "class progress",
         Reply::NewFileKey(_) => "key of a new file",
+        Reply::KeyNames(_) => "names of a key",
+        Reply::KeyVersions(_) => "versions of keys",
         Reply::Ancestors(_) => "ancestors",
         Reply::EncryptedDirectories(_) => "encrypted directories",
         Reply::FeedPage(_) => "feed page",

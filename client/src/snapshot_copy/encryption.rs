@@ -1,15 +1,15 @@
-//! The encryption keys of the files and directories that a transfer writes.
+//! The encryption keys of the files that a transfer writes, and the check of all keys before its first change.
 //!
 //! 1. The copy of an encrypted file is created with an explicit key, so it is encrypted wherever it is created.
 //! 2. The copy of a plaintext file gets the key of its directory. So a directory has its key and its final place before it gets files.
-//! 3. A directory loses its key only if its original has lost it.
+//! 3. Below a directory of the target that requires a key, every new file gets that key.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use types::{Code, InodeId, Name, Reason};
 
 use super::content::ContentCopier;
 use super::keys::TargetKey;
-use super::plan::{TransferPlan, TransferPurpose};
+use super::plan::TransferPlan;
 use super::walk::{TreeWalk, WalkedEntry};
 use super::{CONCURRENT_FILES, paths, refusal};
 use crate::boxed;
@@ -27,7 +27,7 @@ impl TransferPlan<'_> {
         }
         if self.is_mirror() {
             let current = self.effective_key(self.base.directory).await?;
-            let key = self.required_key(self.top_key().await?.as_deref(), current.as_deref()).await;
+            let key = self.required_key(self.top_key().await?.name.as_deref(), current.as_deref()).await;
             if let Some(key) = key.map_err(|error| self.about(b"", error))?.filter(|key| key.is_denied) {
                 return Err(self.denial(b"", &key));
             }
@@ -113,88 +113,22 @@ impl TransferPlan<'_> {
         Ok(inherited == key.name || !self.is_mirror())
     }
 
+    /// Reports that a directory of the target requires another key than `wanted`.
+    pub(super) async fn note_required_key(&self, directory: InodeId, wanted: &str) -> Result<(), Error> {
+        if let Some((key, from)) = self.copier.target.required_key(directory).await? {
+            self.copier.progress.add_notice(&format!(
+                "{from} requires the encryption key {key}, which new files there get instead of {wanted}"
+            ));
+        }
+        Ok(())
+    }
+
     /// Returns the key of new files in a directory of the target.
     pub(super) async fn effective_key(&self, directory: InodeId) -> Result<Option<String>, Error> {
         if !self.copier.target.may_encrypt() {
             return Ok(None);
         }
         Ok(self.copier.target.directory_key(directory).await?.map(|(key, _)| key))
-    }
-
-    /// Returns the key that the top directory of the source sets in the later snapshot, or else the one that it has now.
-    async fn top_key(&self) -> Result<Option<String>, Error> {
-        let source = self.copier.source;
-        match source.link_status(self.to.root).await?.encryption_key {
-            Some(key) => Ok(Some(key)),
-            None => Ok(source.directory_key(self.to.directory).await?.map(|(key, _)| key)),
-        }
-    }
-
-    /// Gives the top directory of a mirror or a clone the key of its original, unless it inherits that key.
-    #[boxed]
-    pub(super) async fn copy_top_key(&self) -> Result<(), Error> {
-        let source = self.copier.source;
-        if !source.may_encrypt() || (!self.is_mirror() && self.from.is_some()) {
-            return Ok(());
-        }
-        let top = self.base.directory;
-        match (self.top_key().await?, self.from) {
-            (Some(key), _) => self.set_key(top, Some(&key), self.effective_key(top).await?.as_deref()).await,
-            (None, Some(from)) => self.clear_key(top, &source.link_status(from.root).await?).await,
-            (None, None) => Ok(()),
-        }
-    }
-
-    /// Applies a change of the key of a directory, other than the top, that both snapshots have. A restore changes none.
-    #[boxed]
-    pub(super) async fn update_key(&self, path: &[u8], old: &InodeStatus, new: &InodeStatus) -> Result<(), Error> {
-        if path.is_empty() || old.encryption_key == new.encryption_key || self.purpose == TransferPurpose::Restore {
-            return Ok(());
-        }
-        let copy = self.in_base(path).await?;
-        if new.encryption_key.is_none() && self.is_mirror() {
-            return self.clear_key(copy.attributes.inode, old).await;
-        }
-        self.copy_key(new, &copy).await
-    }
-
-    /// Gives a directory the key of its original, if that sets one.
-    pub(super) async fn copy_key(&self, original: &InodeStatus, copy: &InodeStatus) -> Result<(), Error> {
-        self.set_key(copy.attributes.inode, original.encryption_key.as_deref(), copy.encryption_key.as_deref()).await
-    }
-
-    #[boxed]
-    pub(super) async fn set_key(
-        &self,
-        directory: InodeId,
-        source_key: Option<&str>,
-        current: Option<&str>,
-    ) -> Result<(), Error> {
-        let key = match self.required_key(source_key, current).await {
-            Err(error) if self.skips_unreadable && error.is_unusable_key() => None,
-            key => key?,
-        };
-        let Some(key) = key else { return Ok(()) };
-        match self.copier.target.set_directory_key(directory, Some(&key.name)).await {
-            Err(error) if is_denial(&error) && self.may_inherit(directory, &key).await? => Ok(()),
-            result => result,
-        }
-    }
-
-    /// Removes the key that a directory has received from the earlier state of its original.
-    async fn clear_key(&self, directory: InodeId, old: &InodeStatus) -> Result<(), Error> {
-        let target = self.copier.target;
-        let Some(old_key) = &old.encryption_key else { return Ok(()) };
-        if target.link_status(directory).await?.encryption_key.as_deref() != Some(self.keys.name_of(old_key)) {
-            return Ok(());
-        }
-        match target.set_directory_key(directory, None).await {
-            Err(error) if is_denial(&error) => {
-                self.copier.progress.add_notice("a directory has kept its encryption key; the superuser can remove it");
-                Ok(())
-            }
-            result => result,
-        }
     }
 
     /// Creates the copy of a file under its key. `default_key` applies if the original requires none.
@@ -217,6 +151,10 @@ impl TransferPlan<'_> {
         let is_chosen = key.is_some() && original.is_key_chosen;
         let target = &copier.target.with_encryption_key(name).await?.recording_key_choice(is_chosen);
         match (ContentCopier { target, ..copier }.create(original, place.clone()).await, &key) {
+            (Err(error), _) if error.reason() == Some(Reason::KeyRequired) => {
+                self.note_required_key(place.0, name).await?;
+                copier.create(original, place).await
+            }
             (Err(error), Some(key)) if is_denial(&error) && self.may_inherit(place.0, key).await? => {
                 copier.create(original, place).await
             }
@@ -225,6 +163,6 @@ impl TransferPlan<'_> {
     }
 }
 
-fn is_denial(error: &Error) -> bool {
+pub(super) fn is_denial(error: &Error) -> bool {
     matches!(error.reason(), Some(Reason::KeyDenied | Reason::NotOwner | Reason::NotSuperuser))
 }

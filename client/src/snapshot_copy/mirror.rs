@@ -177,6 +177,8 @@ impl Mirror {
     }
 
     /// Uses the target's encryption key `to` for the files and directories that have the key `from` in the source.
+    ///
+    /// Rounds of the superuser also make `from` an alias of that key.
     #[must_use]
     pub fn mapping_key(mut self, from: &str, to: &str) -> Self {
         self.renamed_keys.insert(from.to_owned(), to.to_owned());
@@ -308,6 +310,9 @@ impl Mirror {
         delete_snapshots(&self.source, self.source_directory, |snapshot| is_superseded(snapshot, old_original)).await?;
 
         let has_new_buckets = plan.configure_buckets().await?;
+        for (from, to) in &self.renamed_keys {
+            plan.add_alias(from, to).await?;
+        }
         let scope = RoundScope {
             settings: plan.settings(),
             top_settings,

@@ -139,7 +139,7 @@ impl<'a> TransferPlan<'a> {
         current: Option<&str>,
     ) -> Result<Option<TargetKey>, Error> {
         let key = self.keys.required((self.copier.target, self.base.directory), source_key, current).await?;
-        if let Some(name) = source_key.filter(|name| key.is_none() && Some(self.keys.name_of(name)) != current) {
+        if let Some(name) = source_key.filter(|name| key.is_none() && self.keys.is_missing(name)) {
             self.copier.progress.add_notice(&format!(
                 "the target has no encryption key {name}; its files are plaintext there, unless their directory has a key"
             ));
@@ -150,7 +150,7 @@ impl<'a> TransferPlan<'a> {
     /// Returns whether a mirror must give the copy of a file another key. In a restore, existing files keep their keys.
     pub(super) async fn has_wrong_key(&self, original: &InodeStatus, copy: &InodeStatus) -> Result<bool, Error> {
         let source_key = original.encryption_key.as_deref().filter(|_| self.is_mirror());
-        Ok(self.required_key(source_key, copy.encryption_key.as_deref()).await?.is_some())
+        self.keys.has_wrong_key((self.copier.target, self.base.directory), source_key, copy).await
     }
 
     /// Returns the settings that an inode gets if the transfer creates it.

@@ -55,6 +55,7 @@ impl InodeState {
             allows_snapshots: _,
             encryption_key: _,
             is_key_chosen: _,
+            is_key_required: _,
             changes: _,
             has_customer_key: _,
         } = status;

@@ -6,6 +6,7 @@ use types::{InodeId, Name};
 
 use super::attributes::make_writable;
 use super::content::ContentCopier;
+use super::directory_keys::DirectoryKey;
 use super::transfer::Transfer;
 use super::walk::{EntryCursor, NamedStatus, next_pair};
 use super::{CONCURRENT_FILES, paths, versions};
@@ -191,7 +192,7 @@ impl<'a> Transfer<'a> {
             let directory = target.mkdir(place, MkdirOptions { mode: 0o700, ..MkdirOptions::default() }).await?;
             // A default ACL of the parent can reduce that mode.
             make_writable(target, &directory).await?;
-            self.plan.set_key(directory.inode, original.encryption_key.as_deref(), None).await?;
+            self.plan.set_key(directory.inode, DirectoryKey::of(original), DirectoryKey::default()).await?;
             return Ok(Some(directory.inode));
         }
         if !has_links {
@@ -249,6 +250,7 @@ impl<'a> Transfer<'a> {
             storage_class,
             encryption_key: None,
             is_key_chosen: false,
+            is_key_required: false,
             changes: None,
             has_customer_key: original.has_customer_key,
             object: ObjectState::default(),

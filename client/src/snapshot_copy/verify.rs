@@ -252,11 +252,7 @@ impl MirrorVerifier<'_> {
 
     async fn has_wrong_key(&self, original: &InodeStatus, copy: &InodeStatus) -> Result<bool, Error> {
         let target = (self.target, self.round.copy.directory);
-        Ok(self
-            .keys
-            .required(target, original.encryption_key.as_deref(), copy.encryption_key.as_deref())
-            .await?
-            .is_some())
+        self.keys.has_wrong_key(target, original.encryption_key.as_deref(), copy).await
     }
 
     async fn has_same_content(&self, original: &Attributes, copy: &Attributes) -> Result<bool, Error> {

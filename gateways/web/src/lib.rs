@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! /metrics   metrics in the Prometheus text format
-//! /livez     200 while the process responds
+//! /livez     200 while the process responds; with `?ready=1`, 503 while a rolling update must wait
 //! /healthz   the health state, with reasons if the caller may read metrics; 503 if unavailable
 //! ```
 //!
@@ -26,7 +26,7 @@ mod verdict;
 
 pub use cluster::ClusterMonitor;
 pub use http_listener::ServerCertificate;
-pub use probes::MetricsRefresher;
+pub use probes::{MetricsRefresher, ReadinessProbe};
 pub use server::{Error, HttpServer, NodeEndpoints, SiteBackend};
 pub use settings::HttpSettings;
 pub use verdict::{HealthProbe, HealthVerdict};

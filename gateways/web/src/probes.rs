@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Extension, FromRequestParts as _, Request, State};
+use axum::extract::{Extension, FromRequestParts as _, RawQuery, Request, State};
 use axum::http::StatusCode;
 use axum::http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, COOKIE};
 use axum::response::{IntoResponse, Response};
@@ -19,6 +19,9 @@ use crate::verdict::HealthProbe;
 
 /// A callback that refreshes sampled metrics before each scrape.
 pub type MetricsRefresher = Arc<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
+
+/// A callback that returns the reason why a rolling update must not proceed to the next node. Every caller sees it.
+pub type ReadinessProbe = Arc<dyn Fn() -> Option<&'static str> + Send + Sync>;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct HealthLabel {
@@ -123,7 +126,12 @@ pub(crate) async fn health(
     (status, [(CONTENT_TYPE, "application/json"), (CACHE_CONTROL, "no-store")], text).into_response()
 }
 
-/// Serves `/livez`, which always succeeds.
-pub(crate) async fn liveness() -> Response {
-    ([(CONTENT_TYPE, "text/plain; charset=utf-8"), (CACHE_CONTROL, "no-store")], "alive\n").into_response()
+/// Serves `/livez`, which always succeeds, and `/livez?ready=1`. A parameter, unlike a route, is harmless to older versions.
+pub(crate) async fn liveness(State(readiness): State<ReadinessProbe>, RawQuery(query): RawQuery) -> Response {
+    let is_readiness = query.is_some_and(|query| query.split('&').any(|parameter| parameter == "ready=1"));
+    let (status, text) = match is_readiness.then(|| readiness()).flatten() {
+        Some(obstacle) => (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {obstacle}\n")),
+        None => (StatusCode::OK, "alive\n".to_owned()),
+    };
+    (status, [(CONTENT_TYPE, "text/plain; charset=utf-8"), (CACHE_CONTROL, "no-store")], text).into_response()
 }

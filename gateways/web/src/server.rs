@@ -24,7 +24,7 @@ use tracing::info;
 
 use crate::cluster::ClusterMonitor;
 use crate::origin::{self, RequestOrigin};
-use crate::probes::{self, MetricsRefresher, Probes};
+use crate::probes::{self, MetricsRefresher, Probes, ReadinessProbe};
 use crate::settings::HttpSettings;
 use crate::site::{self, Site};
 use crate::verdict::HealthProbe;
@@ -52,6 +52,7 @@ pub struct NodeEndpoints {
     pub registry: Registry,
     pub refresh_metrics: MetricsRefresher,
     pub health_probe: HealthProbe,
+    pub readiness_probe: ReadinessProbe,
     /// The backend of the web page, on namenodes only. The page also requires `secrets_key` in the settings.
     pub pages: Option<SiteBackend>,
 }
@@ -97,7 +98,8 @@ impl HttpServer {
         let listen_error = |source| Error::Listen { address, source };
         let listener = TcpListener::bind(address).await.map_err(listen_error)?;
         let address = listener.local_addr().map_err(listen_error)?;
-        let NodeEndpoints { verdict_of, mut registry, refresh_metrics, health_probe, pages } = endpoints;
+        let NodeEndpoints { verdict_of, mut registry, refresh_metrics, health_probe, readiness_probe, pages } =
+            endpoints;
         let site = match (pages, &settings.secrets_key) {
             (Some(SiteBackend { cluster, config, providers }), Some(path)) => {
                 Some(Site::new(config, cluster, providers, SealingKey::load(path)?, settings.session_timeout))
@@ -106,8 +108,10 @@ impl HttpServer {
         };
         let metrics = HttpConnectionMetrics::default();
         metrics.register(registry.sub_registry_with_prefix("ashlar_http"));
-        let mut router =
-            router(Arc::new(Probes::new(registry, verdict_of, refresh_metrics, health_probe, site.clone())));
+        let mut router = router(
+            Arc::new(Probes::new(registry, verdict_of, refresh_metrics, health_probe, site.clone())),
+            readiness_probe,
+        );
         if let Some(site) = &site {
             router = router.merge(site::router(Arc::clone(site)));
         }
@@ -146,12 +150,13 @@ impl HttpServer {
     }
 }
 
-pub(crate) fn router(probes: Arc<Probes>) -> Router {
+pub(crate) fn router(probes: Arc<Probes>, readiness: ReadinessProbe) -> Router {
     Router::new()
         .route("/metrics", get(probes::metrics))
         .route("/healthz", get(probes::health))
         .with_state(probes)
         .route("/livez", get(probes::liveness))
+        .with_state(readiness)
 }
 
 /// The checks that a request passes before it is routed.

@@ -26,6 +26,7 @@ fn endpoints() -> NodeEndpoints {
     NodeEndpoints {
         verdict_of: "datanode",
         registry,
+        readiness_probe: Arc::new(|| Some("it is busy")),
         refresh_metrics: Arc::new(move || {
             level.set(42);
             async {}.boxed()
@@ -68,6 +69,8 @@ async fn healthz_fails_only_when_unavailable() {
     assert!(degraded.starts_with("HTTP/1.1 200") && degraded.contains(r#""reasons":["trouble 0"]"#), "{degraded}");
     assert!(unavailable.starts_with("HTTP/1.1 503") && unavailable.contains("unavailable"), "{unavailable}");
     assert!(get(&server, "/livez").await.ends_with("alive\n"), "liveness does not depend on health");
+    let readiness = get(&server, "/livez?ready=1").await;
+    assert!(readiness.starts_with("HTTP/1.1 503") && readiness.ends_with("not ready: it is busy\n"), "{readiness}");
     server.close().await;
 }
 

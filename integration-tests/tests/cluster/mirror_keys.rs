@@ -3,8 +3,11 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
-use client::objects::{CUSTOMER_KEY_MARK, PutOptions, Versioning};
-use client::{Client, CreateOptions, Mirror, MirrorOptions, Path, TransferProgress, XattrMode};
+use client::objects::{BucketSetting, CUSTOMER_KEY_MARK, PutOptions, Versioning};
+use client::{
+    Client, CreateOptions, DirectoryKeyMode, EncryptionKeyChange, Mirror, MirrorOptions, Path, TransferProgress,
+    XattrMode,
+};
 use integration_tests::{ClusterOptions, TestCluster, random_marker};
 use types::Reason;
 
@@ -37,6 +40,63 @@ fn check_absent(cluster: &TestCluster, marker: &str) -> Result<()> {
     let files = cluster.files_containing(marker)?;
     ensure!(files.is_empty(), "plaintext in {files:?}");
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mirror_copies_requirements_and_obeys_those_of_its_target() -> Result<()> {
+    let sites = Sites::start_with_master_keys(true).await?;
+    let (source, target) = (sites.primary.client().await?, sites.standby.client().await?);
+    let round = || sites.primary.shell(&sites.fill(&format!("{ROUND} 2>&1")));
+    let required =
+        async |directory| Ok::<_, anyhow::Error>(target.required_key(path(directory)).await?.map(|(key, _)| key));
+    for key in ["a", "b"] {
+        sites.primary.create_encryption_key(key)?;
+        sites.standby.create_encryption_key(key)?;
+    }
+    sites.primary.create_encrypted_directory("/data/strict", "a")?;
+    store(&source.with_encryption_key("b").await?, "/data/strict/exception", random_marker()).await?;
+    source.set_directory_key_mode(path("/data/strict"), "a", DirectoryKeyMode::Required).await?;
+    ensure!(round()?.contains("/data/strict requires the encryption key a"));
+    check_keys(&target, &[("strict/exception", "a")]).await?;
+
+    source.set_directory_key(path("/data/strict"), Some("b")).await?;
+    store(&source, "/data/strict/new", random_marker()).await?;
+    sites.primary.shell("ashlar fs rm /data/strict/exception")?;
+    round()?;
+    ensure!(required("/data/strict").await?.as_deref() == Some("b"));
+    source.set_directory_key_mode(path("/data/strict"), "b", DirectoryKeyMode::Default).await?;
+    round()?;
+    ensure!(required("/data/strict").await?.is_none());
+
+    target.set_directory_key_mode(path("/data"), "b", DirectoryKeyMode::Required).await?;
+    sites.primary.create_encrypted_directory("/data/other", "a")?;
+    store(&source, "/data/other/file", random_marker()).await?;
+    ensure!(round()?.contains("/data requires the encryption key b"));
+    check_keys(&target, &[("other", ""), ("other/file", "b")]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mapped_key_gets_an_alias_or_the_policy_is_named() -> Result<()> {
+    let sites = Sites::start_with_master_keys(true).await?;
+    let (source, target) = (sites.primary.client().await?, sites.standby.client().await?);
+    let round = |options| sites.primary.shell(&sites.fill(&format!("{ROUND} {options} 2>&1")));
+    sites.primary.create_encryption_key("sales")?;
+    sites.primary.create_encrypted_directory("/data", "sales")?;
+    source.objects().create_bucket("orders", &path("/data/orders"), 0o755).await?;
+    let policy = br#"{"Condition": "arn:aws:kms:::key/sales"}"#;
+    source.objects().set_bucket_setting("orders", BucketSetting::Policy, Some(policy.to_vec())).await?;
+    store(&source, "/data/orders/first", random_marker()).await?;
+    for key in ["sales", "standby"] {
+        sites.standby.create_encryption_key(key)?;
+    }
+    ensure!(round("--map-key sales=standby")?.contains("the policy of the bucket orders"));
+    for change in [EncryptionKeyChange::Disable, EncryptionKeyChange::Destroy] {
+        target.admin().change_encryption_key("sales", change).await?;
+    }
+    ensure!(round("--map-key sales=standby")?.contains("has got the alias sales"));
+    store(&source, "/data/orders/second", random_marker()).await?;
+    round("")?;
+    check_keys(&target, &[("orders/first", "standby"), ("orders/second", "standby")]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,6 +1,8 @@
 //! The current and the previous master keys of a namenode.
 
+use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use encryption::KeySecret;
@@ -14,13 +16,18 @@ use crate::vault::{CredentialFile, VaultMasterKey};
 /// The maximum number of secrets in one call. It keeps the response of a key service within its size limit.
 pub const MAX_BATCH: usize = 256;
 
+const ONLY_IN_MEMORY: &str = "is not in the settings, but still wraps keys; run ashlar admin encryption rewrap";
+
 /// The configured master keys. The default has none.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct MasterKeys {
+    settings: Option<EncryptionSettings>,
     /// Whether the current key is the first of `vaults` rather than the first of `files`.
     wraps_with_vault: bool,
     files: Vec<FileMasterKey>,
-    vaults: Vec<VaultMasterKey>,
+    vaults: Vec<Arc<VaultMasterKey>>,
+    /// The names of the keys that a reload has removed from the settings, and that still wrap secrets.
+    retained: BTreeSet<String>,
 }
 
 impl MasterKeys {
@@ -29,12 +36,51 @@ impl MasterKeys {
         settings.check()?;
         let in_section = |error| format!("encryption: {error}");
         let files = settings.keys().filter_map(|key| key.master_key_file).map(|path| FileMasterKey::open(&path));
-        let vaults = settings.keys().filter_map(|key| key.vault).map(VaultMasterKey::open);
+        let vaults = settings.keys().filter_map(|key| key.vault).map(|vault| VaultMasterKey::open(vault).map(Arc::new));
         Ok(Self {
+            settings: Some(settings.clone()),
+            retained: BTreeSet::new(),
             wraps_with_vault: settings.vault.is_some(),
             files: files.collect::<Result<_, _>>().map_err(in_section)?,
             vaults: vaults.collect::<Result<_, _>>().map_err(in_section)?,
         })
+    }
+
+    /// Returns the settings from which the keys were opened.
+    pub const fn settings(&self) -> Option<&EncryptionSettings> {
+        self.settings.as_ref()
+    }
+
+    /// Adds the keys of `earlier` that these lack, as previous ones. Their files may be lost.
+    #[must_use]
+    pub fn retaining(mut self, earlier: &Self) -> Self {
+        let own: BTreeSet<_> = self.names().map(str::to_owned).collect();
+        self.retained = earlier.names().filter(|name| !own.contains(*name)).map(str::to_owned).collect();
+        self.files.extend(earlier.files.iter().filter(|file| !own.contains(&file.name)).cloned());
+        self.vaults.extend(earlier.vaults.iter().filter(|vault| !own.contains(&vault.name)).cloned());
+        self
+    }
+
+    pub fn has_retained(&self) -> bool {
+        !self.retained.is_empty()
+    }
+
+    /// Returns these keys without the retained ones that are not needed, or `None` if there are no such keys.
+    pub fn without_unneeded(&self, is_needed: impl Fn(&str) -> bool) -> Option<Self> {
+        let unneeded: BTreeSet<_> = self.retained.iter().filter(|name| !is_needed(name)).collect();
+        let mut keys = (!unneeded.is_empty()).then(|| self.clone())?;
+        keys.files.retain(|file| !unneeded.contains(&file.name));
+        keys.vaults.retain(|vault| !unneeded.contains(&vault.name));
+        keys.retained.retain(|name| !unneeded.contains(name));
+        Some(keys)
+    }
+
+    fn names(&self) -> impl Iterator<Item = &str> {
+        self.files.iter().map(|file| file.name.as_str()).chain(self.vaults.iter().map(|vault| vault.name.as_str()))
+    }
+
+    fn configured_files(&self) -> impl Iterator<Item = &FileMasterKey> {
+        self.files.iter().filter(|file| !self.retained.contains(&file.name))
     }
 
     /// Returns the problems of the files that the settings name, including those of tokens.
@@ -65,20 +111,23 @@ impl MasterKeys {
     }
 
     pub fn file_paths(&self) -> impl Iterator<Item = &Path> {
-        self.files.iter().map(|file| file.path.as_path())
+        self.configured_files().map(|file| file.path.as_path())
     }
 
-    /// Describes each key file that has become unusable, or holds another key than when it was opened.
+    /// Describes each key file that has become unusable, or holds another key than when it was opened, and each retained key.
     pub async fn changed_files(&self) -> Vec<String> {
-        let mut problems = Vec::new();
-        for file in &self.files {
+        let mut problems: Vec<_> = self.retained.iter().map(|name| format!("{name} {ONLY_IN_MEMORY}")).collect();
+        for file in self.configured_files() {
             problems.extend(file.check_unchanged().await.err());
         }
         problems
     }
 
-    /// Fails if the master key of this name came from a file that no longer holds it.
+    /// Fails if a restart would not find the master key of this name, because its file or the settings have changed.
     pub async fn check_unchanged(&self, name: &str) -> Result<(), MasterKeyError> {
+        if self.retained.contains(name) {
+            return Err(WrapFailure::Refused(format!("it {ONLY_IN_MEMORY}")).named(name));
+        }
         let Some(file) = self.files.iter().find(|file| file.name == name) else { return Ok(()) };
         file.check_unchanged().await.map_err(|cause| WrapFailure::Refused(cause).named(name))
     }

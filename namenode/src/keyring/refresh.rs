@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use master_keys::{MAX_BATCH, MasterKeyError};
+use master_keys::{MAX_BATCH, MasterKeyError, MasterKeys};
 use namespace::named_key::{KeyVersionId, WrappedSecret};
 use tracing::{info, warn};
 
@@ -15,8 +15,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 const TOKEN_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Keyring {
-    /// Refreshes at every `interval`, and when a version lacks its secret. It never returns.
-    pub(crate) async fn keep_refreshing(&self, interval: Duration) {
+    /// Refreshes at every `refresh_interval`, and when a version lacks its secret. It never returns.
+    pub(crate) async fn keep_refreshing(&self) {
         let mut logged_failure = None;
         loop {
             let failure = self.secrets.read().failures().next().cloned();
@@ -25,6 +25,7 @@ impl Keyring {
                 Some(error) => warn!(%error, "cannot unwrap an encryption key"),
                 None => info!("all encryption keys are unwrapped"),
             }
+            let interval = self.master_keys().settings().cloned().unwrap_or_default().refresh_interval;
             let pause = if failure.is_some() { interval.min(RETRY_INTERVAL) } else { interval };
             logged_failure = failure;
             tokio::time::timeout(pause, self.refresh_needed.notified()).await.ok();
@@ -32,12 +33,16 @@ impl Keyring {
         }
     }
 
-    /// Renews the tokens for key services. It returns only if there is no such service.
+    /// Renews the tokens for key services. It never returns.
     pub(crate) async fn keep_renewing(&self) {
-        while self.master_keys.has_key_service() {
-            let remaining = self.master_keys.renew_tokens().await;
+        loop {
+            let master_keys = self.master_keys();
+            let remaining = master_keys.renew_tokens().await;
             self.problems.lock().token_expires_in = remaining;
-            tokio::time::sleep(TOKEN_INTERVAL).await;
+            match master_keys.has_key_service() {
+                true => tokio::time::sleep(TOKEN_INTERVAL).await,
+                false => self.reloaded.notified().await,
+            }
         }
     }
 
@@ -47,19 +52,37 @@ impl Keyring {
             self.refresh_versions(master_key, versions).await;
         }
         self.secrets.write().expire_prepared(Instant::now());
-        let changed_files = self.master_keys.changed_files().await;
+        self.drop_unneeded_master_keys();
+        let changed_files = self.master_keys().changed_files().await;
         self.problems.lock().changed_files = changed_files;
     }
 
     /// Fails if a restart would lose a secret that this member holds. Unlike a refresh, it forgets none.
     pub(crate) async fn probe(&self) -> Result<(), MasterKeyError> {
-        for (master_key, versions) in &self.versions_by_master_key(|id| self.secrets.read().get(id).is_some()) {
-            self.master_keys.check_unchanged(master_key).await?;
-            for batch in versions.chunks(MAX_BATCH) {
-                self.unwrap(master_key, batch).await.into_iter().try_for_each(|result| result.map(drop))?;
-            }
+        let master_keys = self.master_keys();
+        for (master_key, versions) in &self.held_versions() {
+            master_keys.check_unchanged(master_key).await?;
+            self.try_unwrap(&master_keys, master_key, versions).await?;
         }
         Ok(())
+    }
+
+    /// Fails unless all versions can be unwrapped, and keeps no result.
+    pub(super) async fn try_unwrap(
+        &self,
+        master_keys: &MasterKeys,
+        master_key: &str,
+        versions: &[(KeyVersionId, WrappedSecret)],
+    ) -> Result<(), MasterKeyError> {
+        for batch in versions.chunks(MAX_BATCH) {
+            self.unwrap(master_keys, master_key, batch).await.into_iter().try_for_each(|result| result.map(drop))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the versions whose secrets this member holds, for each master key.
+    pub(super) fn held_versions(&self) -> BTreeMap<String, Vec<(KeyVersionId, WrappedSecret)>> {
+        self.versions_by_master_key(|id| self.secrets.read().get(id).is_some())
     }
 
     fn versions_by_master_key(
@@ -79,7 +102,7 @@ impl Keyring {
         for batch in versions.chunks(MAX_BATCH) {
             let results = match &outage {
                 Some(error) => vec![Err(error.clone()); batch.len()],
-                None => self.unwrap(master_key, batch).await,
+                None => self.unwrap(&self.master_keys(), master_key, batch).await,
             };
             if results.iter().all(|result| result.as_ref().is_err_and(MasterKeyError::is_outage)) {
                 outage = results[0].clone().err();

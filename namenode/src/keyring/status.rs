@@ -56,7 +56,8 @@ impl Keyring {
     /// Records the key files that a thief would get together with the state in `dir`.
     pub(crate) fn check_devices(&self, dir: &Path) {
         let device = |path: &Path| path.metadata().ok().map(|metadata| metadata.dev());
-        let files = self.master_keys.file_paths().filter(|path| device(path) == device(dir));
+        let master_keys = self.master_keys();
+        let files = master_keys.file_paths().filter(|path| device(path) == device(dir));
         self.problems.lock().files_beside_state = files.map(|path| path.display().to_string()).collect();
     }
 

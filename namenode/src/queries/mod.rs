@@ -18,6 +18,8 @@ queries! {
     FindCall in find_call,
     FindClassProgress in find_class_progress,
     FindDirectoryPolicy in find_directory_policy,
+    FindKeyNames in find_key_names,
+    FindKeyVersions in find_key_versions,
     FindNewFileKey in find_new_file_key,
     FindNotificationRules in find_notification_rules,
     FindOutcome in find_outcome,

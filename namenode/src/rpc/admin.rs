@@ -56,7 +56,8 @@ impl v1::admin_server::Admin for AdminService {
     }
 
     async fn describe(&self, _: Request<v1::DescribeRequest>) -> Result<Response<v1::DescribeReply>, Status> {
-        let settings = &self.0.member.config.settings;
+        let mut settings = self.0.member.config.settings.clone();
+        settings.keys.encryption = self.0.keyring.master_keys().settings().cloned();
         let (capacity, free) = space(&settings.member.dir);
         let rack_map_problem = self.0.datanodes.racks.problem().unwrap_or_default();
         let settings = settings.shared().into_iter().collect();
@@ -67,7 +68,7 @@ impl v1::admin_server::Admin for AdminService {
         let is_leader = self.0.state.raft.leadership().serving;
         let mut reply = v1::DescribeReply { settings, capacity, free, rack_map_problem, stopped, ..Default::default() };
         reply.level = self.0.state.progress.level.get().get();
-        reply.keyring = Some(self.0.keyring.status());
+        reply.keyring = Some(super::named_keys::status(&self.0).await?);
         if is_leader {
             [reply.crowded_blocks, reply.exposed_blocks] = self.0.leader.redundancy.crowded_and_exposed();
             reply.silent_members = self.0.member.roster.unresponsive(Instant::now());
@@ -283,6 +284,13 @@ impl v1::admin_server::Admin for AdminService {
     async fn probe_keys(&self, _: Request<v1::ProbeKeysRequest>) -> Result<Response<v1::ProbeKeysReply>, Status> {
         let problem = self.0.keyring.probe().await.err().map(|error| error.to_string()).unwrap_or_default();
         Ok(Response::new(v1::ProbeKeysReply { problem }))
+    }
+
+    async fn reload_keys(
+        &self,
+        request: Request<v1::ReloadKeysRequest>,
+    ) -> Result<Response<v1::ReloadKeysReply>, Status> {
+        super::named_keys::reload(&self.0, request).await.map(Response::new)
     }
 
     async fn purge_state(

@@ -69,7 +69,7 @@ fn walk(
     let place = PathRef { base: InodeId::ROOT, path: request.path.clone() };
     let mut fsck = Fsck::new(&state, AccessContext::SYSTEM, &place).map_err(query_status)?;
     if request.encryption {
-        encryption::check(service, &state, &place, batches)?;
+        encryption::check(service, &state, &place, request.required_keys, batches)?;
     }
     let mut unsent_findings = Vec::new();
     let mut last_sent = Instant::now();
@@ -145,7 +145,7 @@ fn batch(findings: Vec<v1::FsckTold>, progress: FsckProgress, done: bool) -> v1:
         told: findings,
         looked: Some(v1::FsckLooked { files, directories, blocks, bytes }),
         done,
-        encryption: Vec::new(),
+        ..v1::FsckBatch::default()
     }
 }
 

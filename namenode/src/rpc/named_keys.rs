@@ -9,8 +9,9 @@ mod wrapping;
 use std::sync::Arc;
 use std::time::Duration;
 
-use namespace::command::{SetKeyChoosers, SetKeyState};
+use namespace::command::{SetKeyAlias, SetKeyChoosers, SetKeyState};
 use namespace::named_key::{self, KeyChoosers, NamedKeyRow};
+use namespace::query;
 use proto::v1;
 use tokio::sync::SemaphorePermit;
 use tonic::{Request, Status};
@@ -21,6 +22,7 @@ pub(super) use self::preparation::prepare;
 pub(super) use self::uses::{KeyUseBatches, count_uses, list_uses};
 use super::classes::invalid;
 use super::peer::RpcPeer;
+use super::streaming::query_status;
 use super::{ServiceContext, jobs};
 
 /// The key of objects that request encryption without naming a key.
@@ -31,8 +33,7 @@ const MAX_PAUSE: Duration = Duration::from_secs(5);
 
 /// Creates the default key, and refreshes the keyring until the namenode stops.
 pub(super) async fn run(service: Arc<ServiceContext>) {
-    let settings = &service.member.config.settings.keys.encryption;
-    let refresh = service.keyring.keep_refreshing(settings.clone().unwrap_or_default().refresh_interval);
+    let refresh = service.keyring.keep_refreshing();
     let tasks = futures::future::join3(refresh, service.keyring.keep_renewing(), create_default_key(&service));
     service.lifetime.stop.run_until_cancelled(tasks).await;
 }
@@ -40,7 +41,7 @@ pub(super) async fn run(service: Arc<ServiceContext>) {
 async fn create_default_key(service: &ServiceContext) {
     let keyring = &service.keyring;
     let mut pause = MIN_PAUSE;
-    while keyring.master_keys.current().is_ok() && keyring.table().find(DEFAULT_KEY).is_none() {
+    while keyring.master_keys().current().is_ok() && keyring.table().find(DEFAULT_KEY).is_none() {
         let mut problem = None;
         if require_keys(service).and_then(|()| require_writable(service)).is_ok() {
             let choosers = KeyChoosers { everyone: true, ..KeyChoosers::default() };
@@ -100,6 +101,13 @@ async fn apply_change(
         KeyChange::Retire { below, force } => {
             return erasure::retire(service, name, below, force).await.map(|()| Vec::new());
         }
+        KeyChange::Alias { alias, removes } => {
+            require_writable(service)?;
+            if service.state.progress.level.get() < named_key::LIFECYCLE_SINCE {
+                return Err(conflict("aliases need cluster level 5; see ashlar admin upgrade"));
+            }
+            SetKeyAlias { key: find(service, name)?.id, alias, removes }.into()
+        }
         // These wait neither for the key service nor for the end of safe mode.
         KeyChange::State(state) => SetKeyState { key: find(service, name)?.id, state, revision: None }.into(),
         KeyChange::Allow(choosers) => SetKeyChoosers { key: find(service, name)?.id, choosers }.into(),
@@ -114,8 +122,36 @@ pub(super) async fn rewrap(
     let from = RpcPeer::source_of(&request);
     let by = jobs::operator_name(request.into_inner().by)?;
     let result = wrapping::rewrap(service).await;
-    let subject = service.keyring.master_keys.current().unwrap_or_default().to_owned();
+    let subject = service.keyring.master_keys().current().unwrap_or_default().to_owned();
     service.audit_operator(from, by, "RewrapEncryptionKeys", subject, result).await
+}
+
+pub(super) async fn reload(
+    service: &ServiceContext,
+    request: Request<v1::ReloadKeysRequest>,
+) -> Result<v1::ReloadKeysReply, Status> {
+    let from = RpcPeer::source_of(&request);
+    let by = jobs::operator_name(request.into_inner().by)?;
+    let result = service.keyring.reload().await.map_err(conflict);
+    service.keyring.check_devices(&service.member.config.settings.member.dir);
+    let subject = result.clone().unwrap_or_default();
+    let master_key = service.audit_operator(from, by, "ReloadMasterKeys", subject, result).await?;
+    info!(master_key, "master keys reloaded");
+    Ok(v1::ReloadKeysReply { master_key })
+}
+
+/// Returns the state of this member's keys. A leader also finds out whether a directory sets one that it lacks.
+pub(super) async fn status(service: &Arc<ServiceContext>) -> Result<v1::KeyringStatus, Status> {
+    let status = service.keyring.status();
+    if status.unavailable_keys.is_empty() || !service.state.raft.leadership().serving {
+        return Ok(status);
+    }
+    let table = service.keyring.table();
+    let keys: Vec<_> = status.unavailable_keys.iter().filter_map(|name| table.find(name)).map(|row| row.id).collect();
+    let store = Arc::clone(&service.state.store);
+    let scan = tokio::task::spawn_blocking(move || query::is_any_key_set(&store.state().snapshot(), &keys)).await;
+    let lacks_key_of_directory = scan.map_err(|error| Status::internal(error.to_string()))?.map_err(query_status)?;
+    Ok(v1::KeyringStatus { lacks_key_of_directory, ..status })
 }
 
 /// Fails unless this member leads a cluster whose level includes encryption.
@@ -142,8 +178,12 @@ async fn begin_change(service: &ServiceContext) -> Result<SemaphorePermit<'_>, S
 
 fn find(service: &ServiceContext, name: &str) -> Result<NamedKeyRow, Status> {
     named_key::check_name(name).map_err(invalid)?;
-    let row = service.keyring.table().find(name).cloned();
-    row.ok_or_else(|| Status::not_found(format!("unknown encryption key {name}; see ashlar admin encryption ls")))
+    match service.keyring.table().find(name) {
+        Some(row) if row.name == name => Ok(row.clone()),
+        // An operator who destroys an old name must not lose the key that has taken it over.
+        Some(row) => Err(conflict(format!("{name} is an alias; use the name of its key, {}", row.name))),
+        None => Err(Status::not_found(format!("unknown encryption key {name}; see ashlar admin encryption ls"))),
+    }
 }
 
 fn conflict(error: impl std::fmt::Display) -> Status {

@@ -27,6 +27,16 @@ pub(super) fn own_defects(service: &ServiceContext) -> MemberDefects {
     }
 }
 
+/// Returns whether this member lacks keys, and another one lacks fewer or none has reported yet.
+pub(crate) fn lacks_keys_of_others(service: &ServiceContext) -> bool {
+    let own = own_defects(service);
+    if own.missing_keys == Some(0) || service.member.roster.group().members.len() < 2 {
+        return false;
+    }
+    let others = service.member.roster.ranking(Instant::now(), own);
+    others.is_empty() || others.iter().any(|(defects, _)| defects.missing_keys < own.missing_keys)
+}
+
 /// Hands leadership over whenever a better member is up to date, until the future is dropped.
 pub(super) async fn run(service: Arc<ServiceContext>) {
     let raft = &service.state.raft;

@@ -148,7 +148,7 @@ async fn new_blocks_prefer_the_medium_of_their_class() {
     let mut writer = ClassTestWriter::new(&cluster).await;
     writer.update(mkdir("/d", false)).await;
     let setting = Some(v1::set_directory_policy::Setting::StorageClass("Fast".to_owned()));
-    writer.update(Kind::SetDirectoryPolicy(v1::SetDirectoryPolicy { place: place("/d"), setting })).await;
+    writer.update(Kind::SetDirectoryPolicy(v1::SetDirectoryPolicy { place: place("/d"), setting, key_mode: 0 })).await;
     let found = writer.client.read(Kind::FindDirectoryPolicy(v1::FindDirectoryPolicy { place: place("/d") })).await;
     let ReplyResult::InForce(found) = found else { panic!("{found:?}") };
     assert_eq!((found.storage_class.as_str(), found.storage_class_from.as_slice()), ("FAST", b"/d".as_slice()));

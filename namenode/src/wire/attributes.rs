@@ -44,6 +44,7 @@ pub(crate) fn attributes(row: &row::Attributes, catalog: &NameCatalog) -> v1::At
                 spread: spread_of(policy.spread).into(),
                 storage_class: catalog.class(policy.class),
                 encryption_key: catalog.key(policy.key),
+                is_key_required: policy.is_key_required.is_some(),
             })
         }),
         access_acl: matches!(row.lists, Some(row::AclPresence::Access | row::AclPresence::Both)),

@@ -1,7 +1,7 @@
 //! Decodes the fields of operations that select an encryption key.
 
 use namespace::command::UploadName;
-use namespace::directory_policy::IntendedPath;
+use namespace::directory_policy::{DirectoryKeyMode, IntendedPath};
 use namespace::request_encryption::{FileTarget, KeyOptions};
 use proto::v1::op::Kind;
 use proto::{WireError, v1};
@@ -43,4 +43,14 @@ pub(crate) fn file_target(wire: v1::IntendedPath) -> Result<FileTarget, WireErro
         0 => FileTarget::Path(IntendedPath::Key { bucket, key }),
         id => FileTarget::Part(UploadName { bucket, key, id: InodeId::new(id) }),
     })
+}
+
+pub(super) fn directory_key_mode(number: i32) -> Result<Option<DirectoryKeyMode>, WireError> {
+    match v1::DirectoryKeyMode::try_from(number) {
+        Ok(v1::DirectoryKeyMode::Unspecified) => Ok(None),
+        Ok(v1::DirectoryKeyMode::Default) => Ok(Some(DirectoryKeyMode::Default)),
+        Ok(v1::DirectoryKeyMode::Pinned) => Ok(Some(DirectoryKeyMode::Pinned)),
+        Ok(v1::DirectoryKeyMode::Required) => Ok(Some(DirectoryKeyMode::Required)),
+        Err(_) => Err(invalid_field("SetDirectoryPolicy.key_mode", "is unknown")),
+    }
 }

@@ -157,6 +157,7 @@ pub(crate) fn effective_policy(policy: EffectivePolicy, catalog: &NameCatalog) -
     let (rule, spread_from) = policy.spread.unzip();
     let (class, class_from) = policy.class.unzip();
     let (key, key_from) = policy.key.unzip();
+    let (required_key, required_key_from) = policy.required_key.unzip();
     ReplyResult::InForce(v1::InForce {
         replication: replication.map(u32::from),
         replication_from: replication_from.unwrap_or_default(),
@@ -166,6 +167,8 @@ pub(crate) fn effective_policy(policy: EffectivePolicy, catalog: &NameCatalog) -
         storage_class_from: class_from.unwrap_or_default(),
         encryption_key: catalog.key(key),
         encryption_key_from: key_from.unwrap_or_default(),
+        required_key: catalog.key(required_key),
+        required_key_from: required_key_from.unwrap_or_default(),
     })
 }
 

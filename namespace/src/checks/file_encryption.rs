@@ -1,11 +1,14 @@
-//! Finds plaintext below an encryption key, and files whose keys cannot be used.
+//! Finds plaintext below an encryption key, other keys below a required one, and files whose keys cannot be used. It also counts
+//! the files under each version of a key.
+
+use std::collections::BTreeMap;
 
 use encryption::SecretSource;
 use types::{InodeId, SnapshotId};
 
 use crate::model::named_key::NamedKeyRow;
 use crate::model::{EncryptionError, PathRef, QueryError, Rows, View, ViewError, path};
-use crate::queries::{FileCiphers, FileWalk, WalkedFile};
+use crate::queries::{FileCiphers, FileWalk, VersionedKey, WalkedFile};
 use crate::rules::access::AccessContext;
 use crate::rules::snapshots::{self, view::SnapshotView};
 
@@ -14,6 +17,8 @@ use crate::rules::snapshots::{self, view::SnapshotView};
 pub enum EncryptionDefect {
     /// The file has plaintext or would get some, although the key applies to it.
     Plaintext(String),
+    /// The file has content under another key than this one, which a directory requires.
+    OtherKey(String),
     KeyDisabled(String),
     KeyDestroyed(String),
     KeyUnavailable(String),
@@ -25,6 +30,7 @@ pub struct EncryptionCheck {
     walk: FileWalk,
     /// The directory and id of the snapshot being checked, or `None` for the live tree.
     snapshot: Option<(InodeId, SnapshotId)>,
+    files: BTreeMap<VersionedKey, u64>,
 }
 
 impl EncryptionCheck {
@@ -34,15 +40,20 @@ impl EncryptionCheck {
             return Ok(None);
         }
         let Some((id, inner_path)) = snapshots::split_path(view, place)? else {
-            return Ok(Some(Self { walk: FileWalk::new(view, place)?, snapshot: None }));
+            return Ok(Some(Self { walk: FileWalk::new(view, place)?, snapshot: None, files: BTreeMap::new() }));
         };
         let snapshot = SnapshotView::open(view, AccessContext::SYSTEM, inner_path.base, id)?;
         let walk = FileWalk::shown_as(&snapshot, &inner_path, path::show(place).into_bytes())?;
-        Ok(Some(Self { walk, snapshot: Some((inner_path.base, id)) }))
+        Ok(Some(Self { walk, snapshot: Some((inner_path.base, id)), files: BTreeMap::new() }))
     }
 
     pub const fn is_done(&self) -> bool {
         self.walk.is_done()
+    }
+
+    /// Returns the number of files that have content under each version of a key.
+    pub fn into_files_by_version(self) -> BTreeMap<VersionedKey, u64> {
+        self.files
     }
 
     /// Checks the next files. A page with a damaged row is skipped, because the check of the invariants reports it.
@@ -77,6 +88,11 @@ impl EncryptionCheck {
                     other => unreachable!("not a state of a key: {other}"),
                 };
                 defects.push((file.clone(), defect));
+            }
+            ciphers.versions.iter().for_each(|version| *self.files.entry(*version).or_default() += 1);
+            let mut keys = ciphers.versions.iter().map(|version| version.key).chain(ciphers.key);
+            if let Some(required) = file.required_key.filter(|required| keys.any(|key| key != *required)) {
+                defects.push((file.clone(), EncryptionDefect::OtherKey(NamedKeyRow::load(present, required)?.name)));
             }
             if let Some(key) = file.directory_key.or(ciphers.key)
                 && (ciphers.has_plaintext || ciphers.key.is_none())

@@ -6,7 +6,7 @@ use crate::model::limits::{MAX_CLONED, MAX_OBJECT_EXTENTS};
 use crate::model::{AuditedOperation, ContentTerms, Error, InlineContent, Outcome, PathRef, Reply, path};
 use crate::rules::content::ContentEditor;
 use crate::rules::transaction::Transaction;
-use crate::rules::{extents, file_keys, source};
+use crate::rules::{extents, key_access, source};
 
 /// Replaces a range of a file with shared extents from another file, preserving holes.
 ///
@@ -64,7 +64,7 @@ impl Operation for CloneRange {
             drop(snapshot_view);
             return target.save(txn, terms, (to_offset, None));
         }
-        file_keys::check_same(&txn.rows, target.file()?.key, source.encryption_key(), || path::show(to))?;
+        key_access::check_same(&txn.rows, target.file()?.key, source.encryption_key(), || path::show(to))?;
         if let Some(content) = source.require_file()?.data.inline_content() {
             drop(snapshot_view);
             let bytes = &content.slice(offset as usize..end as usize);

@@ -12,7 +12,7 @@ use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::transaction::Transaction;
 use crate::rules::tree::{self, NewFileSpec};
 use crate::rules::versions::{KeyVersions, changes};
-use crate::rules::{classes, extents, upload};
+use crate::rules::{classes, extents, required_keys, upload};
 
 /// Assembles uploaded parts into an object, and removes the unused parts. The condition, parents, content and metadata
 /// are applied atomically. A repeated command gets the same reply as long as the object is unchanged.
@@ -74,6 +74,7 @@ impl Operation for CompleteUpload {
         bucket::describe(txn, &mut row, Some(etag), properties, attributes, || key.show())?;
         upload::put_part_list(txn, &mut row, part_list, &key)?;
         let version = changes::put(txn, &bucket, &key, &mut row, completion.lock)?;
+        required_keys::check(&txn.rows, required_keys::of_file(&txn.rows, row.inode)?, row.encryption_key())?;
         if let Some((replaced, class)) = class_change {
             classes::change_object(txn, row.inode, replaced, class)?;
         }

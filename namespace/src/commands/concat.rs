@@ -11,7 +11,7 @@ use crate::rules::content::ContentEditor;
 use crate::rules::extents::{self, Splice};
 use crate::rules::home::InodeLocation;
 use crate::rules::transaction::Transaction;
-use crate::rules::{file_keys, tree, xattr};
+use crate::rules::{key_access, tree, xattr};
 
 /// Atomically moves the content of several files, in order, to the end of another, and removes them.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -42,7 +42,7 @@ impl Operation for Concat {
             if source.row.inode == inode {
                 return Err(Error::BadSources { inode, limit: MAX_CONCATENATED as u32 }.into());
             }
-            file_keys::check_same(&txn.rows, target.file()?.key, source.file()?.key, || path::show(&self.to))?;
+            key_access::check_same(&txn.rows, target.file()?.key, source.file()?.key, || path::show(&self.to))?;
             append_content(txn, &mut target, &source, &self.terms, &mut budget)?;
             remove_source(txn, place, &source)?;
         }

@@ -3,7 +3,7 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::named_key::{
-    KeyChoosers, KeyVersionRow, MAX_KEYS, MAX_NAME, NamedKeyRow, NamedKeyState, WrappedSecret, check_name,
+    KeyChoosers, KeyVersionRow, MAX_KEYS, NamedKeyRow, NamedKeyState, WrappedSecret, check_name,
 };
 use crate::model::{AuditedOperation, Error, NamedKeyError, Outcome, Reply, key};
 use crate::rules::named_keys;
@@ -35,11 +35,7 @@ impl Operation for CreateNamedKey {
         let Self { key: id, name, choosers, wrapped, token } = self.clone();
         named_keys::check_manager(txn)?;
         check_name(&name).and_then(|()| choosers.check()).map_err(Error::from)?;
-        match NamedKeyRow::find(&txn.rows, &name)? {
-            Some(row) if row.gives_up_name(txn.level()) => rename_destroyed(txn, row),
-            Some(_) => return named_keys::refuse(NamedKeyError::Exists { name }),
-            None => {}
-        }
+        named_keys::free_name(txn, &name)?;
         let count = txn.system.encryption_keys.unwrap_or(0);
         if count >= MAX_KEYS {
             return named_keys::refuse(NamedKeyError::TooManyKeys { limit: MAX_KEYS });
@@ -59,17 +55,10 @@ impl Operation for CreateNamedKey {
             revision: None,
             min_version: None,
             first_version: None,
+            aliases: None,
         };
         txn.put(key::named_key(id), &row);
         txn.put(key::key_version(id, 1), &KeyVersionRow { wrapped, token });
         Ok(Reply::Done)
     }
-}
-
-/// Gives a destroyed key a name that no other can get. A name then still identifies one key in files, snapshots and policies.
-fn rename_destroyed(txn: &mut Transaction<'_>, row: NamedKeyRow) {
-    let suffix = format!("~{}", row.id.get());
-    let name = format!("{:.length$}{suffix}", row.name, length = MAX_NAME - suffix.len());
-    txn.put(key::named_key_id(&name), &row.id);
-    txn.put(key::named_key(row.id), &NamedKeyRow { name, ..row });
 }

@@ -13,7 +13,7 @@ use crate::rules::transaction::Transaction;
 use crate::rules::tree::{self, NewFileSpec};
 use crate::rules::versions::changes;
 use crate::rules::writer::FileUnderLease;
-use crate::rules::{classes, file_keys, source, upload};
+use crate::rules::{classes, file_keys, key_access, source, upload};
 
 /// Stores an object under a key, replacing an existing one. The condition, parents, content and metadata are applied
 /// atomically.
@@ -110,7 +110,7 @@ fn copy_object(
 ) -> Outcome<InodeRow> {
     let source_object = source::of_object(txn, source, (0, u64::MAX))?;
     let file = source_object.row.require_file()?;
-    file_keys::check_same(&txn.rows, txn.cipher.key(), file.key, || key.show())?;
+    key_access::check_same(&txn.rows, txn.cipher.key(), file.key, || key.show())?;
     let data = match file.data.inline_content() {
         Some(content) => FileData::inline(content, None),
         None => FileData::Blocks { next_block: 0, extents: 0 },

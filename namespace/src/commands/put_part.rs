@@ -11,7 +11,7 @@ use crate::model::{
 use crate::rules::source::{self, SourceObject};
 use crate::rules::transaction::Transaction;
 use crate::rules::writer::FileUnderLease;
-use crate::rules::{file_keys, tree, upload, xattr};
+use crate::rules::{key_access, tree, upload, xattr};
 
 /// Adds a part to an upload, replacing any part with the same number.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -60,7 +60,7 @@ impl Operation for PutPart {
             upload::free(txn, &old_part);
         }
         let PartExtents { inode, length, extents, requirements, encryption_key } = part_extents;
-        file_keys::check_same(&txn.rows, upload_row.cipher.map(|cipher| cipher.key), encryption_key, || key.show())?;
+        key_access::check_same(&txn.rows, upload_row.cipher.map(|cipher| cipher.key), encryption_key, || key.show())?;
         txn.cipher.check(encryption_key)?;
         let cipher = txn.cipher.get();
         let BlockRequirements { replicas: replication, spread } = requirements;

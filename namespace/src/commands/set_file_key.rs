@@ -9,7 +9,7 @@ use crate::model::{
     StreamPosition, StreamSection,
 };
 use crate::rules::transaction::Transaction;
-use crate::rules::{key_access, open_for_writing, resolve, xattr};
+use crate::rules::{key_access, open_for_writing, required_keys, resolve, xattr};
 
 /// Changes the key of a file, and replaces its inline content and properties by the same bytes under that key. Its blocks
 /// and times do not change. Issued by the leader.
@@ -52,6 +52,10 @@ impl Operation for SetFileKey {
         key_access::check_open_version(&txn.rows, self.cipher)?;
         if let Some(holder) = open_for_writing::writing_session(&txn.rows, &row)? {
             return Err(Error::LeaseHeld { place, holder, soft_limit: None }.into());
+        }
+        // An exception may still move to a new version of its key.
+        if row.encryption_key() != Some(self.cipher.key) {
+            required_keys::check(&txn.rows, required_keys::of_file(&txn.rows, inode)?, Some(self.cipher.key))?;
         }
         let file = row.require_file_mut()?;
         if file.changes != changes || file.ctime != self.ctime {

@@ -26,6 +26,24 @@ pub struct DirectoryPolicy {
     /// Present, and `true`, if the directory has the key only because it has left the tree of that key. Needs level 5.
     #[n(4)]
     pub is_key_pinned: Option<bool>,
+    /// Present, and `true`, if nothing below the directory may get another key. Needs level 5.
+    #[n(5)]
+    pub is_key_required: Option<bool>,
+}
+
+/// The strength with which a directory sets its encryption key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[cbor(index_only)]
+pub enum DirectoryKeyMode {
+    /// New files get the key unless their writer chooses another.
+    #[n(0)]
+    Default,
+    /// Like `Default`, until the directory enters a tree with that key.
+    #[n(1)]
+    Pinned,
+    /// No other key is accepted below the directory.
+    #[n(2)]
+    Required,
 }
 
 /// A new value for one field of a [`DirectoryPolicy`].
@@ -65,6 +83,7 @@ impl InheritedPolicy {
             class: self.class.map(|(class, _)| class),
             key: None,
             is_key_pinned: None,
+            is_key_required: None,
         }
     }
 }
@@ -76,6 +95,7 @@ pub struct EffectivePolicy {
     pub spread: Option<(SpreadRule, Vec<u8>)>,
     pub class: Option<(ClassId, Vec<u8>)>,
     pub key: Option<(KeyId, Vec<u8>)>,
+    pub required_key: Option<(KeyId, Vec<u8>)>,
 }
 
 /// The path or key at which a file will be created.

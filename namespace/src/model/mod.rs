@@ -79,7 +79,9 @@ pub(crate) use bucket::{BucketLayout, BucketRow, BucketSetting, ObjectCondition,
 pub(crate) use ciphertext::{ContentRevision, RequestEncryption, StoredValue, StreamPosition, StreamSection};
 pub(crate) use delegation::{Delegation, DelegationGrant, DelegationRow, HolderRow, InodeRange, Reservation};
 pub(crate) use directory::{DirectoryProtection, DirectoryRow, LinkRow};
-pub(crate) use directory_policy::{DirectoryPolicy, DirectorySetting, EffectivePolicy, InheritedPolicy, IntendedPath};
+pub(crate) use directory_policy::{
+    DirectoryKeyMode, DirectoryPolicy, DirectorySetting, EffectivePolicy, InheritedPolicy, IntendedPath,
+};
 pub(crate) use effect::{Applied, Effect};
 pub(crate) use error::{
     EncryptionError, Error, FeedError, JournalError, NamedKeyError, NotificationError, SnapshotError,

@@ -21,6 +21,8 @@ pub const MAX_NAME: usize = 64;
 pub const MAX_KEYS: u32 = 4096;
 /// The maximum number of versions of one key.
 pub const MAX_VERSIONS: u32 = 1000;
+/// The maximum number of aliases of one key.
+pub const MAX_ALIASES: usize = if cfg!(test) { 2 } else { 16 };
 /// The maximum number of users and groups that may choose one key.
 pub const MAX_CHOOSERS: usize = 64;
 
@@ -49,6 +51,9 @@ pub struct NamedKeyRow {
     /// The lowest version that exists, if earlier ones were retired. Needs level 5.
     #[n(8)]
     pub first_version: Option<u32>,
+    /// The other names of the key; absent rather than empty. Needs level 5.
+    #[n(9)]
+    pub(crate) aliases: Option<Vec<String>>,
 }
 
 /// The state of a named key.
@@ -82,9 +87,13 @@ impl NamedKeyRow {
         view.require(&key::named_key(id))
     }
 
-    /// Returns the key of this name, if there is one.
+    /// Returns the key of this name or alias, if there is one.
     pub fn find(view: &dyn View, name: &str) -> Result<Option<Self>, ViewError> {
         view.row(&key::named_key_id(name))?.map(|id| Self::load(view, id)).transpose()
+    }
+
+    pub fn aliases(&self) -> &[String] {
+        self.aliases.as_deref().unwrap_or_default()
     }
 
     /// Returns a number that changes whenever a scan for locked versions under the disabled key becomes outdated.
@@ -95,6 +104,14 @@ impl NamedKeyRow {
     /// Returns whether a new key may take the name of this one.
     pub fn gives_up_name(&self, level: ClusterLevel) -> bool {
         self.state == NamedKeyState::Destroyed && level >= LIFECYCLE_SINCE
+    }
+
+    /// Returns the refusal of a new key or alias with a name that this key has.
+    pub fn conflict_with(&self, name: &str) -> NamedKeyError {
+        match self.name == name {
+            true => NamedKeyError::Exists { name: name.to_owned() },
+            false => NamedKeyError::AliasExists { alias: name.to_owned(), name: self.name.clone() },
+        }
     }
 
     /// Returns whether a scan for locked versions may be in progress, which a new lock must invalidate.
@@ -200,8 +217,9 @@ impl NamedKeyTable {
         Ok(None)
     }
 
+    /// Returns the key of this name or alias.
     pub fn find(&self, name: &str) -> Option<&NamedKeyRow> {
-        self.keys.values().find(|row| row.name == name)
+        self.keys.values().find(|row| row.name == name || row.aliases().iter().any(|alias| alias == name))
     }
 
     pub fn versions_of(&self, key: KeyId) -> impl Iterator<Item = (&KeyVersionId, &KeyVersionRow)> {

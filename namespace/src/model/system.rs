@@ -69,6 +69,9 @@ pub(crate) struct SystemRow {
     /// Two ids that were recently found marked, which saves the reads of a burst from one user (module `id_marks`). Needs level 5.
     #[n(20)]
     pub(crate) marked_ids: Option<[u32; 2]>,
+    /// Present, and `true`, once any directory has required its encryption key. Until then, no command looks for one. Needs level 5.
+    #[n(21)]
+    pub(crate) has_required_keys: Option<bool>,
 }
 
 /// The history of the commands that have set the time back.

@@ -37,3 +37,16 @@ pub fn encrypted_directories(
     }
     Ok((directories, last.filter(|_| rows.len() == PAGE)))
 }
+
+/// Returns whether any directory in the tree sets one of these keys.
+pub fn is_any_key_set(view: &dyn View, keys: &[KeyId]) -> Result<bool, QueryError> {
+    let mut next = Some(InodeId::new(0));
+    while let Some(after) = next {
+        let directories;
+        (directories, next) = encrypted_directories(view, AccessContext::SYSTEM, after)?;
+        if directories.iter().any(|directory| keys.contains(&directory.key)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}

@@ -7,8 +7,10 @@ use types::{ByteSize, InodeId};
 
 use crate::model::limits::MAX_JOINED;
 use crate::model::named_key::NamedKeyRow;
-use crate::model::{EncryptionError, InodeBody, InodeRow, JoinedExtent, QueryError, Rows, View, ViewError};
+use crate::model::{EncryptionError, InodeBody, InodeRow, JoinedExtent, PathRef, QueryError, Rows, View, ViewError};
 use crate::queries::blocks::extents_of_file;
+use crate::queries::classes::{FileBlocks, file_blocks};
+use crate::rules::access::AccessContext;
 use crate::rules::home::InodeLocation;
 use crate::rules::{extents, key_access, open_for_writing, resolve};
 
@@ -104,6 +106,19 @@ impl FileCiphers {
         }
         Ok(None)
     }
+}
+
+/// Returns the keys of a page of a file's content from an offset on, and the offset of the next page. It needs the same rights as `stat`.
+pub fn file_key_versions(
+    view: &dyn View,
+    caller: AccessContext<'_>,
+    place: &PathRef,
+    offset: u64,
+) -> Result<(BTreeSet<VersionedKey>, Option<u64>), QueryError> {
+    let FileBlocks { extents, next } = file_blocks(view, caller, place, offset)?;
+    let (_, row) = resolve::find_inode(view, caller, place)?;
+    let of_blocks = extents.iter().filter_map(|(_, block)| block.cipher);
+    Ok((row.inline_ciphers().chain(of_blocks).map(VersionedKey::from).collect(), next))
 }
 
 /// Returns the keys of the blocks of a file or a part, with `None` for plaintext.

@@ -8,7 +8,7 @@ use types::InodeId;
 use crate::model::key::{self, KeyRange};
 use crate::model::{InodeBody, InodeRow, PathRef, QueryError, Rows, VersionRow, View, ViewError, codec, path, rows};
 use crate::rules::access::AccessContext;
-use crate::rules::{file_keys, protection, resolve};
+use crate::rules::{file_keys, protection, required_keys, resolve};
 
 /// The number of rows in one step.
 const PAGE: usize = 64;
@@ -21,6 +21,8 @@ pub struct WalkedFile {
     pub path: Vec<u8>,
     /// The key that a new file would inherit at this path.
     pub directory_key: Option<KeyId>,
+    /// The key that a directory above the file requires.
+    pub required_key: Option<KeyId>,
 }
 
 /// A walk in progress. It holds at most one page of subdirectories for each level of the tree.
@@ -112,7 +114,8 @@ impl FileWalk {
             return Ok(None);
         }
         let directory_key = if row.links() > 1 { key_of_any_name(view, inode)? } else { directory_key };
-        Ok(matches!(row.body, InodeBody::File(_)).then_some(WalkedFile { inode, path, directory_key }))
+        let required_key = if directory_key.is_some() { required_keys::of_file(view, inode)? } else { None };
+        Ok(matches!(row.body, InodeBody::File(_)).then_some(WalkedFile { inode, path, directory_key, required_key }))
     }
 
     /// Returns whether the counting name of a file is another name in the tree.
@@ -168,5 +171,6 @@ fn noncurrent_version(
         directory = row.inode;
     }
     let path = [child_path(&bucket.path, object), format!(" (noncurrent version {version})").into_bytes()].concat();
-    Ok(Some(WalkedFile { inode, path, directory_key: inherited_key(view, directory)? }))
+    let required_key = required_keys::in_directory(view, directory)?;
+    Ok(Some(WalkedFile { inode, path, directory_key: inherited_key(view, directory)?, required_key }))
 }

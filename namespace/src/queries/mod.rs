@@ -45,8 +45,8 @@ pub use classes::{FileBlocks, file_blocks};
 pub use cluster::{cluster, draining_volumes, level, supergroup, time, token_keys, totals};
 pub use conversions::{InlineFile, inline_file, needs_conversion};
 pub use difference::{ChangedEntry, DifferencePage, EntryChange, RenamedEntry, difference, difference_with_versions};
-pub use encrypted_directories::{KeyedDirectory, encrypted_directories};
-pub use file_ciphers::{FileCiphers, VersionedKey, outdated_extents};
+pub use encrypted_directories::{KeyedDirectory, encrypted_directories, is_any_key_set};
+pub use file_ciphers::{FileCiphers, VersionedKey, file_key_versions, outdated_extents};
 pub use file_walk::{FileWalk, WalkedFile};
 pub use files::{
     DirectoryListingPage, ExtentMap, MAX_LOCATED, MAX_PAGE, OpenedContent, OpenedFile, access, extents, list, list_for,

@@ -4,6 +4,8 @@
 //! 2. For a copy of an object onto itself, its key, if that was chosen.
 //! 3. The key of the directory.
 //! 4. For such a copy, its present key.
+//!
+//! If a directory requires another key than that, the command is refused.
 
 use encryption::KeyId;
 use types::InodeId;
@@ -20,7 +22,7 @@ use crate::model::{
 };
 use crate::rules::access::AccessContext;
 use crate::rules::home::InodeLocation;
-use crate::rules::{directory_policy, file_keys, key_access, resolve, upload};
+use crate::rules::{directory_policy, file_keys, key_access, required_keys, resolve, upload};
 
 /// The inputs to the choice of a key that a command does not contain.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -181,13 +183,18 @@ impl KeySelector<'_> {
     fn choose(&self, directory: Option<InodeId>) -> Outcome<KeySelection> {
         let inherited = directory.map(|directory| file_keys::nearest(self.view, directory)).transpose()?;
         let inherited = inherited.flatten().map(|(key, _)| key);
-        let Some(name) = self.name else { return Ok(KeySelection::of_key(inherited)) };
+        let check_required = |key| match directory.filter(|_| inherited.is_some()) {
+            Some(directory) => required_keys::check(self.view, required_keys::in_directory(self.view, directory)?, key),
+            None => Ok(()),
+        };
+        let Some(name) = self.name else { return check_required(inherited).map(|()| KeySelection::of_key(inherited)) };
         let chosen = key_access::find(self.view, name)?;
         key_access::check_enabled(&chosen)?;
         let differs = Some(chosen.id) != inherited;
         if differs {
             key_access::check_may_choose(self.caller, &chosen)?;
         }
+        check_required(Some(chosen.id))?;
         Ok(KeySelection::Key { key: chosen.id, file: None, is_chosen: self.is_chosen.unwrap_or(differs) })
     }
 
@@ -228,6 +235,11 @@ impl KeySelector<'_> {
         };
         if !keeps_key {
             return self.object(&source.bucket, &source.key);
+        }
+        let target = IntendedPath::Key { bucket: source.bucket.clone(), key: source.key.clone() };
+        let directory = directory_policy::deepest_existing_directory(self.view, self.caller, &target);
+        if let Some(directory) = unless_refused(directory)? {
+            required_keys::check(self.view, required_keys::in_directory(self.view, directory)?, Some(key))?;
         }
         let is_chosen = state.is_key_chosen || inherited.is_some_and(|inherited| inherited != key);
         Ok(KeySelection::Key { key, file: None, is_chosen })
@@ -284,7 +296,9 @@ impl KeySelector<'_> {
     /// Refuses a delegation whose holder would acknowledge files that it cannot store.
     fn check_delegation(&self, delegate: &Delegate) -> Outcome<()> {
         let Some((key, _)) = file_keys::nearest(self.view, delegate.directory)? else { return Ok(()) };
-        let secret = key_access::usable(self.view, self.caller, key)
+        let required = required_keys::in_directory(self.view, delegate.directory)?;
+        let secret = required_keys::check(self.view, required, Some(key))
+            .and_then(|()| key_access::usable(self.view, self.caller, key))
             .and_then(|key| key_access::active_secret(self.caller, &key));
         unless_refused(secret)?.map(drop).ok_or_else(|| delegate.not_delegable("its encryption key cannot be used"))
     }

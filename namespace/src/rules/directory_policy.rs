@@ -12,14 +12,14 @@ use crate::model::{
 };
 use crate::rules::access::AccessContext;
 use crate::rules::bucket::{self, ObjectKey};
-use crate::rules::{file_keys, resolve};
+use crate::rules::{file_keys, required_keys, resolve};
 
 /// Returns the policy in effect in a directory (invariant 1).
 pub(crate) fn nearest(view: &dyn View, directory: InodeId) -> Result<InheritedPolicy, ViewError> {
     let mut policy = InheritedPolicy::default();
     let mut current = directory;
     while let Some(row) = view.directory(current)? {
-        let DirectoryPolicy { replication, spread, class, key: _, is_key_pinned: _ } = row.policy.unwrap_or_default();
+        let DirectoryPolicy { replication, spread, class, .. } = row.policy.unwrap_or_default();
         policy.replication = policy.replication.or(replication.map(|count| (count, current)));
         policy.spread = policy.spread.or(spread.map(|rule| (rule, current)));
         policy.class = policy.class.or(class.map(|class| (class, current)));
@@ -39,9 +39,10 @@ pub fn in_force(view: &dyn View, caller: AccessContext<'_>, place: &PathRef) -> 
     }
     let InheritedPolicy { replication, spread, class } = nearest(view, row.inode)?;
     let path = |directory| Ok::<_, ViewError>(resolve::path_to(view, directory)?.unwrap_or_default());
-    let key = file_keys::nearest(view, row.inode)?;
+    let with_path = |(key, ancestor)| Ok::<_, ViewError>((key, path(ancestor)?));
     Ok(EffectivePolicy {
-        key: key.map(|(key, ancestor)| Ok::<_, ViewError>((key, path(ancestor)?))).transpose()?,
+        key: file_keys::nearest(view, row.inode)?.map(with_path).transpose()?,
+        required_key: required_keys::find(view, row.inode)?.map(with_path).transpose()?,
         replication: replication.map(|(count, ancestor)| Ok::<_, ViewError>((count, path(ancestor)?))).transpose()?,
         spread: spread.map(|(rule, ancestor)| Ok::<_, ViewError>((rule, path(ancestor)?))).transpose()?,
         class: class.map(|(class, ancestor)| Ok::<_, ViewError>((class, path(ancestor)?))).transpose()?,

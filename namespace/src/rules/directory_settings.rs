@@ -3,7 +3,7 @@
 use encryption::KeyId;
 use types::InodeId;
 
-use crate::model::{DirectoryPolicy, DirectoryRow, DirectorySetting, ViewError, key};
+use crate::model::{DirectoryKeyMode, DirectoryPolicy, DirectoryRow, DirectorySetting, ViewError, key};
 use crate::rules::feeds::{self, subscriptions};
 use crate::rules::transaction::Transaction;
 
@@ -24,23 +24,18 @@ pub(crate) fn set_policy(
 }
 
 /// Sets or clears the encryption key of a directory and stores the directory.
-pub(crate) fn set_key(txn: &mut Transaction<'_>, inode: InodeId, directory: &mut DirectoryRow, key: Option<KeyId>) {
-    store_key(txn, inode, directory, key, None);
-}
-
-/// Sets the encryption key that a directory has inherited so far, until it returns to a tree with that key.
-pub(crate) fn pin_key(txn: &mut Transaction<'_>, inode: InodeId, directory: &mut DirectoryRow, key: KeyId) {
-    store_key(txn, inode, directory, Some(key), Some(true));
-}
-
-fn store_key(
+pub(crate) fn set_key(
     txn: &mut Transaction<'_>,
     inode: InodeId,
     directory: &mut DirectoryRow,
-    key: Option<KeyId>,
-    is_key_pinned: Option<bool>,
+    setting: Option<(KeyId, DirectoryKeyMode)>,
 ) {
-    store_policy(txn, inode, directory, DirectoryPolicy { key, is_key_pinned, ..directory.policy.unwrap_or_default() });
+    let (key, mode) = setting.unzip();
+    let [is_key_pinned, is_key_required] =
+        [DirectoryKeyMode::Pinned, DirectoryKeyMode::Required].map(|flag| (mode == Some(flag)).then_some(true));
+    let policy = DirectoryPolicy { key, is_key_pinned, is_key_required, ..directory.policy.unwrap_or_default() };
+    store_policy(txn, inode, directory, policy);
+    txn.system.has_required_keys = txn.system.has_required_keys.or(is_key_required);
     match key {
         Some(_) => txn.mark(key::encrypted_directory(inode)),
         None => txn.remove(key::encrypted_directory(inode)),

@@ -23,6 +23,20 @@ pub(crate) fn check_enabled(key: &NamedKeyRow) -> Result<(), EncryptionError> {
     }
 }
 
+/// Fails unless content with the key `found` may become part of `place`, whose key is `wanted`.
+pub(crate) fn check_same(
+    view: &dyn View,
+    wanted: Option<KeyId>,
+    found: Option<KeyId>,
+    place: impl FnOnce() -> String,
+) -> Outcome<()> {
+    if wanted == found {
+        return Ok(());
+    }
+    let name = |key: Option<KeyId>| key.map(|key| NamedKeyRow::load(view, key).map(|row| row.name)).transpose();
+    Err(EncryptionError::Mismatch { place: place(), wanted: name(wanted)?, found: name(found)? }.into())
+}
+
 /// Refuses a version that was deleted. Clients of every release understand the refusal of a destroyed key.
 pub(crate) fn check_not_retired(key: &NamedKeyRow, version: u32) -> Result<(), EncryptionError> {
     if Some(version) < key.first_version {

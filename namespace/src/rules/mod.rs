@@ -54,6 +54,7 @@ pub(crate) mod quota;
 pub(crate) mod replica_index;
 pub(crate) mod replicas;
 pub(crate) mod request_cipher;
+pub(crate) mod required_keys;
 pub(crate) mod resolve;
 pub(crate) mod results;
 pub(crate) mod revocations;

@@ -13,7 +13,7 @@ use crate::model::{
     SessionRow, View, ViewError, key,
 };
 use crate::rules::transaction::Transaction;
-use crate::rules::{classes, extents, file_keys, writer};
+use crate::rules::{classes, extents, key_access, writer};
 
 /// The level from which a named writer commits the blocks of the gateway that relays its command.
 const RELAYED_SINCE: ClusterLevel = ClusterLevel::new(4);
@@ -85,7 +85,7 @@ pub(crate) struct CommitRequirements {
 pub(crate) fn commit(txn: &mut Transaction<'_>, written_block: &BlockDone, terms: &CommitRequirements) -> Outcome<()> {
     let block = written_block.block;
     let (key, mut row) = require_pending_block(txn, block)?;
-    file_keys::check_same(&txn.rows, terms.key, row.cipher.map(|cipher| cipher.key), || block.to_string())?;
+    key_access::check_same(&txn.rows, terms.key, row.cipher.map(|cipher| cipher.key), || block.to_string())?;
     if row.generation != written_block.generation {
         return Err(Error::StaleGeneration { block, given: written_block.generation, current: row.generation }.into());
     }

@@ -88,6 +88,7 @@ impl<'a> Transaction<'a> {
             rewinds: None,
             first_inode: None,
             marked_ids: None,
+            has_required_keys: None,
         });
         let now = system.time_of_command(time);
         Ok(Self::at(view, system, now, session, principal))

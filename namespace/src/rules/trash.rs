@@ -20,7 +20,7 @@ use crate::model::{
     TrashRow, View, ViewError, key, path, rows,
 };
 use crate::rules::transaction::Transaction;
-use crate::rules::{protection, resolve, tree};
+use crate::rules::{protection, required_keys, resolve, tree};
 
 /// The name of the trash directory. It is a sibling of the root, so no path reaches it.
 const TRASH_NAME: &[u8] = b"trash";
@@ -164,6 +164,9 @@ pub(crate) fn restore(
         return Err(Error::Exists { place: path::show(place) }.into());
     }
     tree::check_add(txn, place, &slot)?;
+    if to.is_some() {
+        required_keys::check_move(&txn.rows, &row, (record.directory, slot.directory), place)?;
+    }
     if slot.directory != record.directory {
         tree::check_reparent(txn, place, &row)?;
     }

@@ -254,7 +254,10 @@ fn change_commands() -> Vec<(Command, &'static str)> {
         (RemoveTarget { name: text("t"), force: true }.into(), "RemoveTarget \"t\""),
         (SetNotificationRules { bucket: text("b"), rules: Vec::new() }.into(), "SetNotificationRules b:"),
         (SkipNotification { id: SubscriptionId::new(1), sequence: 2 }.into(), "SkipNotification \"sub_1\", \"2\""),
-        (SetDirectoryKey { place: at("/d"), name: Some("k".to_owned()) }.into(), "SetDirectoryKey /d, \"k\""),
+        (
+            SetDirectoryKey { place: at("/d"), name: Some("k".to_owned()), mode: None }.into(),
+            "SetDirectoryKey /d, \"k\"",
+        ),
         (SetImplicit { place: at("/d"), is_implicit: true }.into(), "SetImplicit /d"),
         (ReleaseVersion { place: at("/f") }.into(), "ReleaseVersion /f"),
         (SealVersion { place: at("/f"), original: None, renumbers: true }.into(), "SealVersion /f"),
@@ -407,6 +410,7 @@ fn internal_commands() -> Vec<(Command, &'static str)> {
         (key_commands()[3].clone(), "SetKeyState"),
         (key_commands()[4].clone(), "SetKeyChoosers"),
         (RetireKeyVersions { key: KeyId::new(1), below: 2, deletes: true, revision: None }.into(), "RetireKeyVersions"),
+        (SetKeyAlias { key: KeyId::new(1), alias: "a".to_owned(), removes: false }.into(), "SetKeyAlias"),
         (ExpireTrash { limit: 1 }.into(), "ExpireTrash"),
         (ExpireUpload { directory: INODE, key: b"k".to_vec(), id: INODE }.into(), "ExpireUpload"),
     ]

@@ -1,8 +1,10 @@
 //! Tests of encrypted content, on a state with a leader that encrypts each request.
 
+mod aliases;
 mod files;
 mod histories;
 mod objects;
+mod required_keys;
 mod retirement;
 
 use std::collections::BTreeMap;
@@ -150,7 +152,7 @@ fn mkdir(path: &str) -> Command {
 }
 
 fn set_key(path: &str, name: Option<&str>) -> Command {
-    SetDirectoryKey { place: at(path), name: name.map(str::to_owned) }.into()
+    SetDirectoryKey { place: at(path), name: name.map(str::to_owned), mode: None }.into()
 }
 
 fn put(path: &str, content: &[u8]) -> Command {

@@ -17,11 +17,15 @@ impl EncryptionCounts {
     }
 
     pub(super) fn plaintext_files(&self) -> u64 {
-        self.0.iter().filter(|((problem, _), _)| *problem == EncryptionProblem::Plaintext).map(|(_, files)| files).sum()
+        self.files_with(EncryptionProblem::Plaintext)
+    }
+
+    fn files_with(&self, wanted: EncryptionProblem) -> u64 {
+        self.0.iter().filter(|((problem, _), _)| *problem == wanted).map(|(_, files)| files).sum()
     }
 
     pub(super) fn unreadable_files(&self) -> u64 {
-        self.0.values().sum::<u64>() - self.plaintext_files()
+        self.0.values().sum::<u64>() - self.plaintext_files() - self.files_with(EncryptionProblem::OtherKey)
     }
 
     /// Returns a line with the remedy for each problem and key.
@@ -29,6 +33,7 @@ impl EncryptionCounts {
         self.0.iter().map(|((problem, key), files)| {
             let remedy = match problem {
                 EncryptionProblem::Plaintext => "run `ashlar fs encrypt -R PATH`".to_owned(),
+                EncryptionProblem::OtherKey => "run `ashlar fs encrypt -R --replace-keys PATH`".to_owned(),
                 EncryptionProblem::KeyDisabled => format!("run `ashlar admin encryption enable {key}`"),
                 EncryptionProblem::KeyDestroyed => "the content is lost, so remove or replace the files".to_owned(),
                 _ => "the leader lacks its master key, see `ashlar admin doctor`".to_owned(),
@@ -41,6 +46,7 @@ impl EncryptionCounts {
 fn describe(problem: EncryptionProblem, key: &str) -> String {
     match problem {
         EncryptionProblem::Plaintext => format!("PLAINTEXT below key {key}"),
+        EncryptionProblem::OtherKey => format!("OTHER KEY below required key {key}"),
         EncryptionProblem::KeyDisabled => format!("UNREADABLE key {key} is disabled"),
         EncryptionProblem::KeyDestroyed => format!("UNREADABLE key {key} is destroyed"),
         _ => format!("UNREADABLE key {key} is unavailable"),

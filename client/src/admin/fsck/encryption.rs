@@ -33,6 +33,8 @@ pub enum EncryptionProblem {
     KeyDestroyed,
     /// The leader has not unwrapped the key.
     KeyUnavailable,
+    /// The file has another key than this one, which a directory above it requires.
+    OtherKey,
 }
 
 pub(super) fn decode(wire: v1::FsckEncryption) -> Result<EncryptionFinding, Fault> {
@@ -41,6 +43,7 @@ pub(super) fn decode(wire: v1::FsckEncryption) -> Result<EncryptionFinding, Faul
         v1::EncryptionProblem::KeyDisabled => EncryptionProblem::KeyDisabled,
         v1::EncryptionProblem::KeyDestroyed => EncryptionProblem::KeyDestroyed,
         v1::EncryptionProblem::KeyUnavailable => EncryptionProblem::KeyUnavailable,
+        v1::EncryptionProblem::OtherKey => EncryptionProblem::OtherKey,
         v1::EncryptionProblem::Unspecified => return Err(protocol_fault("FsckEncryption.problem is unknown")),
     };
     Ok(EncryptionFinding { path: wire.path, inode: InodeId::new(wire.inode), key: wire.encryption_key, problem })

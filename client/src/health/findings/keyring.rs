@@ -31,6 +31,12 @@ fn unavailable_keys(address: &str, keyring: &v1::KeyringStatus) -> Option<Health
     let keys = list(&keyring.unavailable_keys);
     let description = format!("namenode {address} lacks encryption keys ({keys}): {}", keyring.unavailable_reason);
     let remedy = "repair the key service or its token, or correct [namenode.encryption] and restart the namenode";
+    if keyring.lacks_key_of_directory {
+        let finding = HealthFinding::unavailable(Cause::UnavailableKey, description, remedy);
+        return Some(
+            finding.with_consequence("it leads, so the directories with these keys can be neither read nor written"),
+        );
+    }
     let finding = HealthFinding::degraded(Cause::UnavailableKey, description, remedy);
     Some(finding.with_consequence("it refuses to read or write content under these keys"))
 }
@@ -58,8 +64,8 @@ fn expiring_token(address: &str, seconds: u64) -> HealthFinding {
 }
 
 fn changed_file(address: &str, problem: &str) -> HealthFinding {
-    let description = format!("a master key file of namenode {address} has changed since its start: {problem}");
-    HealthFinding::notice(Cause::MasterKeyFile, description, "restore the file before the namenode restarts")
+    let description = format!("a master key of namenode {address} has changed since its start: {problem}");
+    HealthFinding::notice(Cause::MasterKeyFile, description, "before the namenode restarts, restore the file, or move to a new master key with ashlar admin encryption rewrap --reload")
         .with_consequence("after a restart, the namenode lacks the keys that this master key wraps")
 }
 

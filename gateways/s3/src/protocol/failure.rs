@@ -76,7 +76,7 @@ fn key_refusal(error: &Error) -> Option<S3Error> {
         Reason::UnknownKey => unknown_key(&error.brief()),
         Reason::KeyDisabled => kms_error("KMS.DisabledException", &error.brief()),
         Reason::KeyDestroyed => kms_error("KMS.KMSInvalidStateException", &error.brief()),
-        Reason::KeyDenied => with_message(S3ErrorCode::AccessDenied),
+        Reason::KeyDenied | Reason::KeyRequired => with_message(S3ErrorCode::AccessDenied),
         // A mismatch remains only if the key of a directory has changed during the request, which clients then repeat.
         Reason::KeyUnavailable | Reason::KeyMismatch => with_message(S3ErrorCode::ServiceUnavailable),
         Reason::CustomerKeyRequired => customer_key_required(),

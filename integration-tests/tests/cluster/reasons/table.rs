@@ -425,6 +425,28 @@ pub(super) const TABLE: &[Row] = &[
         csi: None,
     },
     Row {
+        reason: Reason::KeyRequired,
+        since: 5,
+        actor: Root,
+        setup: &[
+            Command("admin encryption create strict"),
+            Command("object mb strict"),
+            Command("fs mkdir /s3/strict/d"),
+            Command("admin policy set key strict --require --path /s3/strict"),
+        ],
+        library: (call!(|client| client.set_directory_key(parse_path("/s3/strict/d"), Some("s3"))), EPERM),
+        command_line: Some(("fs put /etc/passwd /s3/strict/f --key s3", "requires the encryption key strict")),
+        mount: None,
+        python: None,
+        s3: Some((
+            "PUT /strict/f\nx-amz-server-side-encryption: aws:kms\nx-amz-server-side-encryption-aws-kms-key-id: s3",
+            "403 AccessDenied",
+        )),
+        hdfs: None,
+        nbd: None,
+        csi: None,
+    },
+    Row {
         reason: Reason::KeyMismatch,
         since: 4,
         actor: Root,

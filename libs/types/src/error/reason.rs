@@ -106,4 +106,6 @@ reasons! {
     NoFeed = 25, InvalidArgument, "the directory has no change feed";
     /// The events after a cursor are no longer stored, or the cursor belongs to another feed. The reader must list the directory again.
     CursorExpired = 26, PreconditionFailed as ESTALE, "the cursor has expired";
+    /// A directory requires another encryption key for everything below it.
+    KeyRequired = 27, NotPermitted, "the directory requires another encryption key";
 }

@@ -39,7 +39,7 @@ pub(super) fn permission(method: &str) -> Option<Permission> {
         "Admin/ListSessions" | "Admin/EndSession" | "Admin/DrainVolume" | "Admin/Reencrypt" => Superuser,
         "Admin/DefineClass" | "Admin/SetDefaultClass" | "Admin/ScrubStripes" | "Admin/RewindTime" => Superuser,
         "Admin/ListNamedKeys" | "Admin/ChangeNamedKey" | "Admin/RewrapKeys" | "Admin/CountKeyUses" => Superuser,
-        "Admin/ProbeKeys" | "Admin/ListKeyUses" | "Admin/PurgeState" => Superuser,
+        "Admin/ProbeKeys" | "Admin/ReloadKeys" | "Admin/ListKeyUses" | "Admin/PurgeState" => Superuser,
 
         "SignOn/Providers" | "SignOn/SignIn" | "SignOn/SignOut" | "SignOn/Identify" => SignIn,
         "SignOn/DescribeDirectory" | "SignOn/FindInDirectory" | "SignOn/SignOnStatus" => User,

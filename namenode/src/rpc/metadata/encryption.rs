@@ -18,8 +18,9 @@ impl ClientStream {
 
     /// Applies `refuse_older_clients`. Such clients store blocks before they name the file, so a later refusal is too late.
     pub(super) fn check_client_version(&self) -> Result<(), RequestRefusal> {
-        let settings = self.service.member.config.settings.keys.encryption.as_ref();
-        if self.supports_encryption() || !settings.is_some_and(|settings| settings.refuse_older_clients) {
+        let refuses =
+            || self.service.keyring.master_keys().settings().is_some_and(|settings| settings.refuse_older_clients);
+        if self.supports_encryption() || !refuses() {
             return Ok(());
         }
         let message = "this cluster accepts only clients that support encryption; use Ashlar 0.4.0 or later".to_owned();

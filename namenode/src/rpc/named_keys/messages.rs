@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use namespace::named_key::{KeyChoosers, NamedKeyRow, NamedKeyState, NamedKeyTable, WrappedSecret};
+use namespace::named_key::{self, KeyChoosers, NamedKeyRow, NamedKeyState, NamedKeyTable, WrappedSecret};
 use namespace::query::{KeyUse, KeyUseKind, KeyUses};
 use proto::v1;
-use proto::v1::change_named_key_request::{Change, Retire};
+use proto::v1::change_named_key_request::{Alias, Change, Retire};
 use tonic::Status;
 
 use crate::rpc::classes::invalid;
@@ -24,6 +24,10 @@ pub(super) enum KeyChange {
         below: u32,
         force: bool,
     },
+    Alias {
+        alias: String,
+        removes: bool,
+    },
 }
 
 impl KeyChange {
@@ -40,6 +44,10 @@ impl KeyChange {
             },
             Change::DestroyIfUnused(_) => Self::Destroy { if_unused: true },
             Change::Retire(Retire { below, force }) => Self::Retire { below, force },
+            Change::Alias(Alias { alias, removes }) => {
+                named_key::check_name(&alias).map_err(invalid)?;
+                Self::Alias { alias, removes }
+            }
         })
     }
 
@@ -57,6 +65,8 @@ impl KeyChange {
             Self::State(_) => ("DisableEncryptionKey", name.to_owned()),
             Self::Destroy { .. } => ("DestroyEncryptionKey", name.to_owned()),
             Self::Retire { below, .. } => ("RetireEncryptionKey", format!("{name}: versions below {below}")),
+            Self::Alias { alias, removes: false } => ("AddEncryptionKeyAlias", format!("{name}: {alias}")),
+            Self::Alias { alias, removes: true } => ("RemoveEncryptionKeyAlias", format!("{name}: {alias}")),
         }
     }
 }
@@ -83,6 +93,7 @@ pub(super) fn named_key(row: &NamedKeyRow, table: &NamedKeyTable) -> v1::NamedKe
         state: state.into(),
         version: row.active_version,
         first_version: row.first_version,
+        aliases: row.aliases().to_vec(),
         choosers: Some(v1::KeyChoosers { everyone, uids, gids }),
         created: row.created.nanos(),
         master_keys: master_keys.into_iter().cloned().collect(),

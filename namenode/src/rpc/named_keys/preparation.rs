@@ -47,7 +47,7 @@ pub(super) async fn prepare_all(
         version: *version,
         ciphertext: wrapped.ciphertext.clone(),
     };
-    let master_key = service.keyring.master_keys.current().map_err(conflict)?.to_owned();
+    let master_key = service.keyring.master_keys().current().map_err(conflict)?.to_owned();
     let request = v1::PrepareKeysRequest { master_key, versions: versions.iter().map(encode).collect() };
     let members: Vec<_> = service.member.roster.group().members.iter().map(|member| member.node).collect();
     let calls: Vec<_> = members.iter().map(|node| prepare_member(service, *node, request.clone())).collect();

@@ -25,7 +25,7 @@ pub(super) async fn create(
     let name = name.to_owned();
     match table.find(&name).filter(|row| !row.gives_up_name(service.state.progress.level.get())) {
         Some(row) if is_retry(service, row.id, token) => Ok(Vec::new()),
-        Some(_) => Err(conflict(NamedKeyError::Exists { name })),
+        Some(row) => Err(conflict(row.conflict_with(&name))),
         None => {
             let key = KeyId::new(table.keys.len() as u32 + 1);
             add_version(service, (key, 1), |wrapped| CreateNamedKey { key, name, choosers, wrapped, token }.into())
@@ -72,7 +72,7 @@ pub(super) async fn rewrap(service: &ServiceContext) -> Result<v1::RewrapKeysRep
     let _permit = begin_change(service).await?;
     require_available(service)?;
     let keyring = &service.keyring;
-    let master_key = keyring.master_keys.current().map_err(conflict)?.to_owned();
+    let master_key = keyring.master_keys().current().map_err(conflict)?.to_owned();
     let mut secrets = Vec::new();
     let mut skipped_key = None;
     for &(key, version) in keyring.table().versions.keys() {

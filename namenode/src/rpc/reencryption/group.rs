@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use encryption::KeyId;
 use namespace::compaction::ExtentRun;
+use namespace::named_key::NamedKeyRow;
 use namespace::query::{self, FileCiphers, VersionedKey, WalkedFile};
 use namespace::request_encryption::set_file_key;
 use namespace::view::ViewError;
@@ -156,6 +157,10 @@ impl<'a> FileGroup<'a> {
         let Some(ciphers) = FileCiphers::load(&state, file.inode)? else { return Ok(FileVerdict::Removed) };
         let own = ciphers.key.map(|key| (key, ciphers.is_key_chosen));
         let Some((key, is_chosen)) = self.rule.select(own, file.directory_key) else { return Ok(FileVerdict::Keyless) };
+        if let Some(required) = file.required_key.filter(|required| *required != key && ciphers.key != Some(key)) {
+            let name = NamedKeyRow::load(&state, required)?.name;
+            return Ok(FileVerdict::Skipped(format!("a directory above it requires the encryption key {name}")));
+        }
         // A file under a disabled key must not get another one, which would make it accessible.
         let target = match (VersionedKey::usable(&state, secrets, key, None)?, ciphers.unusable_key(&state, secrets)?) {
             (Ok(target), None) => target,

@@ -8,9 +8,13 @@ pub(super) fn check(state: &MemoryView, system: &SystemRow) {
     assert!(table.keys.keys().map(|id| id.get()).eq(1..=system.encryption_keys.unwrap_or(0)), "wrong ids of keys");
     let mut versions = Vec::new();
     for row in table.keys.values() {
-        assert_eq!(NamedKeyRow::find(state, &row.name), Ok(Some(row.clone())));
+        for name in row.aliases().iter().chain([&row.name]) {
+            assert_eq!(NamedKeyRow::find(state, name), Ok(Some(row.clone())));
+        }
         assert_eq!(row.active_version.is_none(), row.state == NamedKeyState::Destroyed, "{row:?}");
-        versions.extend((1..=row.active_version.unwrap_or(0)).map(|version| (row.id, version)));
+        versions.extend(
+            (row.first_version.unwrap_or(1)..=row.active_version.unwrap_or(0)).map(|version| (row.id, version)),
+        );
     }
     assert!(table.versions.into_keys().eq(versions), "a version of a key is missing or left over");
 }

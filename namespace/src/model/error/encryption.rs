@@ -35,6 +35,12 @@ refusals! {
             ("the attribute user.s3.sse-c marks objects with customer keys, and cannot be changed");
         Unwrapping = 11 { 0 name: String } => Code::Busy,
             ("the namenode is unwrapping the encryption key {name}"), remedy ("retry in a moment");
+        Required = 12 { 0 name: String } => Reason::KeyRequired,
+            ("the directory, or one above it, requires the encryption key {name}"),
+            remedy ("`ashlar admin policy ls --path DIR` shows which");
+        UncheckedDirectory = 13 { 0 place: String, 1 name: String } => Reason::KeyMismatch, at place,
+            ("the destination requires the encryption key {name}, but the directory may contain other keys"),
+            remedy ("copy the content instead");
     }
 }
 

@@ -22,5 +22,12 @@ refusals! {
         /// The command is based on another state of the keys.
         Outdated = 7 => Code::PreconditionFailed,
             ("another operation has changed the encryption keys or locked their content"), remedy ("try again");
+        TooManyAliases = 8 { 0 name: String, 1 limit: u32 } => Code::InvalidArgument,
+            ("the encryption key {name} already has {limit} aliases");
+        AliasExists = 9 { 0 alias: String, 1 name: String } => Code::Exists,
+            ("{alias} is an alias of the encryption key {name}"),
+            remedy ("remove it first: ashlar admin encryption alias {name} {alias} --remove");
+        NoSuchAlias = 10 { 0 alias: String, 1 name: String } => Code::InvalidArgument,
+            ("{alias} is not an alias of the encryption key {name}");
     }
 }

@@ -26,7 +26,7 @@ fn encoded(value: impl minicbor::Encode<()>) -> String {
 
 #[test]
 fn encrypted_requests_keep_their_bytes() {
-    let command = SetDirectoryKey { place: at("/d"), name: Some("k".to_owned()) }.into();
+    let command = SetDirectoryKey { place: at("/d"), name: Some("k".to_owned()), mode: None }.into();
     let request = Request {
         time: TIME,
         origin: None,
@@ -76,6 +76,15 @@ fn encrypted_rows_keep_their_bytes() {
 fn pinned_key_keeps_its_bytes() {
     let policy = DirectoryPolicy { key: Some(CIPHER.key), is_key_pinned: Some(true), ..DirectoryPolicy::default() };
     assert_eq!(encoded(policy), "85f6f6f602f5");
+}
+
+#[test]
+fn required_key_keeps_its_bytes_and_needs_level_5() {
+    let policy = DirectoryPolicy { key: Some(CIPHER.key), is_key_required: Some(true), ..DirectoryPolicy::default() };
+    let mode = Some(crate::directory_policy::DirectoryKeyMode::Required);
+    let command = Command::from(SetDirectoryKey { place: at("/d"), name: Some("k".to_owned()), mode });
+    assert_eq!(command.since().get(), 5);
+    assert_eq!([encoded(policy), encoded(command)], ["86f6f6f602f6f5", "821901a9838201422f64616b02"]);
 }
 
 #[test]

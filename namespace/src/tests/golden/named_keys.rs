@@ -4,7 +4,7 @@ use ::encryption::KeyId;
 use types::{InodeId, Timestamp};
 
 use super::hex;
-use crate::command::{Command, CreateNamedKey, RetireKeyVersions, SetKeyState};
+use crate::command::{Command, CreateNamedKey, RetireKeyVersions, SetKeyAlias, SetKeyState};
 use crate::model::{codec, key};
 use crate::named_key::{KeyVersionRow, LIFECYCLE_SINCE, NamedKeyRow, NamedKeyState, SINCE};
 use crate::tests::claims::named_keys::{create_key, key_commands};
@@ -37,6 +37,13 @@ fn retirement_keeps_its_bytes() {
 }
 
 #[test]
+fn alias_keeps_its_bytes() {
+    let command = Command::from(SetKeyAlias { key: KeyId::new(1), alias: "a".to_owned(), removes: true });
+    assert_eq!(hex(&codec::encode(&command)), "018219022783016161f5");
+    assert_eq!(command.since(), LIFECYCLE_SINCE);
+}
+
+#[test]
 fn rows_keep_their_bytes() {
     let CreateNamedKey { key: id, name, choosers, wrapped, token } = create_key(1, "k");
     let created = Timestamp::from_nanos(3);
@@ -50,9 +57,12 @@ fn rows_keep_their_bytes() {
         revision: None,
         min_version: None,
         first_version: None,
+        aliases: None,
     };
     let retired = NamedKeyRow { min_version: Some(2), first_version: Some(2), ..row.clone() };
+    let aliased = NamedKeyRow { aliases: Some(vec!["a".to_owned()]), ..row.clone() };
     for (key, value, expected) in [
+        (key::named_key(id), codec::encode(&aliased), "246b00000001 018a01616b000283f4808003f6f6f6816161"),
         (key::named_key(id), codec::encode(&row), "246b00000001 018601616b000283f4808003"),
         (key::named_key(id), codec::encode(&row.into_next_revision()), "246b00000001 018701616b000283f480800301"),
         (key::named_key(id), codec::encode(&retired), "246b00000001 018901616b000283f4808003f60202"),
