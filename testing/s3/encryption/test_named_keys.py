@@ -115,7 +115,7 @@ def test_bucket_default_applies_to_every_interface(cluster, s3):
     refused(400, "InvalidArgument", set_default, s3, bucket, "AES256", "one")
     refused(400, "MalformedXML", set_default, s3, bucket, "rubbish")
     refused(400, "MalformedXML", s3.put_bucket_encryption, Bucket=bucket, ServerSideEncryptionConfiguration={"Rules": default_of(s3, bucket) * 2})
-    refused(501, "NotImplemented", set_default, s3, bucket, "AES256", BlockedEncryptionTypes={"EncryptionType": ["SSE-C"]})
+    refused(400, "MalformedXML", set_default, s3, bucket, "AES256", BlockedEncryptionTypes={"EncryptionType": ["SSE-C", "NONE"]})
     s3.delete_bucket_encryption(Bucket=bucket)
     refused(404, "ServerSideEncryptionConfigurationNotFoundError", default_of, s3, bucket)
     assert read(s3, **name) == b"kept" and stored_key(cluster, name) == "one"
@@ -269,6 +269,59 @@ def test_policy_spells_a_key_like_a_request(s3):
         deny(s3, name["Bucket"], "s3:PutObject", {"StringEquals": {f"s3:{SSE}-aws-kms-key-id": key_id}})
         refused(403, "AccessDenied", s3.put_object, **name, **kms("one"))
         s3.put_object(**name, **kms("two"))
+
+
+def test_policy_matches_every_name_of_a_key(cluster, s3):
+    cluster.cli("admin", "encryption", "alias", "one", "uno")
+    name = new_object(s3)
+    for in_policy, in_request in ("one", "uno"), ("uno", "one"):
+        deny(s3, name["Bucket"], "s3:PutObject", {"StringEquals": {f"s3:{SSE}-aws-kms-key-id": arn(in_policy)}})
+        refused(403, "AccessDenied", s3.put_object, **name, **kms(in_request))
+        deny(s3, name["Bucket"], "s3:PutObject", {"StringNotEquals": {f"s3:{SSE}-aws-kms-key-id": arn(in_policy)}})
+        refused(403, "AccessDenied", s3.put_object, **name, **kms("two"))
+        check_reports(kms("one"), s3.put_object(**name, Body=os.urandom(BLOCK), **kms(in_request)))
+        upload = start_upload(s3, name, **kms(in_request))
+        check_reports(kms("one"), s3.complete_multipart_upload(**upload, MultipartUpload=listed(s3.upload_part(**upload, PartNumber=1, Body=b"part"))))
+
+
+def test_required_key_binds_objects_uploads_and_the_default(cluster, s3):
+    user = cluster.new_user(4244)
+    name = new_object(user)
+    bucket = name["Bucket"]
+    earlier = start_upload(user, name, **kms("s3"))
+    parts = listed(user.upload_part(**earlier, PartNumber=1, Body=b"part"))
+    cluster.cli("admin", "policy", "set", "key", "two", "--require", "--path", f"/s3/{bucket}")
+    refused(403, "AccessDenied", user.complete_multipart_upload, **earlier, MultipartUpload=parts)
+    for options in {}, AES, kms("two"):
+        user.put_object(**name, **options)
+        assert stored_key(cluster, name) == "two"
+    for call, extra in (user.put_object, {}), (user.create_multipart_upload, {}), (user.copy_object, {"CopySource": name}):
+        refused(403, "AccessDenied", call, **name, **extra, **kms("s3"))
+    refused(403, "AccessDenied", set_default, user, bucket, "AES256")
+    refused(403, "AccessDenied", user.delete_bucket_encryption, Bucket=bucket)
+    set_default(user, bucket, "aws:kms", "two")
+
+
+def test_bucket_blocks_new_objects_with_customer_keys(s3):
+    def block(kind):
+        s3.put_bucket_encryption(Bucket=bucket, ServerSideEncryptionConfiguration={"Rules": [{"BlockedEncryptionTypes": {"EncryptionType": [kind]}}]})
+
+    name, key = new_object(s3), customer(os.urandom(32))
+    bucket = name["Bucket"]
+    s3.put_object(**name, Body=b"earlier", **key)
+    block("SSE-C")
+    set_default(s3, bucket, "aws:kms", "one")
+    assert default_of(s3, bucket)[0]["BlockedEncryptionTypes"] == {"EncryptionType": ["SSE-C"]}
+    s3.put_object(Bucket=bucket, Key="source")
+    for call, extra in (s3.put_object, {}), (s3.create_multipart_upload, {}), (s3.copy_object, {"CopySource": f"{bucket}/source"}):
+        refused(403, "AccessDenied", call, **name, **extra, **key)
+    assert read(s3, **name, **key) == b"earlier"
+    block("NONE")
+    s3.put_object(**name, **key)
+    assert default_of(s3, bucket)[0]["ApplyServerSideEncryptionByDefault"]["KMSMasterKeyID"] == arn("one")
+    block("SSE-C")
+    s3.delete_bucket_encryption(Bucket=bucket)
+    s3.put_object(**name, **key)
 
 
 def test_unusable_key_blocks_only_its_content(cluster, s3):

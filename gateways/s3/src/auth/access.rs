@@ -21,7 +21,7 @@ use crate::auth::identity::KeyIdentity;
 use crate::auth::policy::{ActionModifiers, PolicyDecision, PolicyRequester, RequestFacts, actions};
 use crate::auth::request_facts::VERSION_ID;
 use crate::auth::session::{SessionPolicyPermit, StsSession};
-use crate::auth::snapshot;
+use crate::auth::{encryption_facts, snapshot};
 use crate::protocol::{failure, tagging, version};
 
 /// The actions that a policy cannot deny to the bucket's owner. Otherwise a policy that denies everything could not be
@@ -205,7 +205,10 @@ impl AccessRequest {
             Some(_) | None => None,
         };
         let tags = object.as_ref().map(|object| tagging::pairs(&String::from_utf8_lossy(&object.tags)));
-        let facts = RequestFacts { tags: tags.unwrap_or_default(), ..access.facts.clone() };
+        let mut facts = RequestFacts { tags: tags.unwrap_or_default(), ..access.facts.clone() };
+        if access.needs_encryption(bucket) {
+            Box::pin(encryption_facts::add_aliases(&mut facts, access.buckets.superuser())).await?;
+        }
         let object = object.map(|object| object.attributes.inode);
         let permit = access.permit(actions, &resource, &facts)?;
         let decision = access.decide(bucket, actions, &resource, &facts);

@@ -1,6 +1,7 @@
-//! The default encryption of a bucket, which is the key of its directory.
+//! The default encryption of a bucket, which is the key of its directory, and whether it blocks customer keys.
 
 use client::Client;
+use client::objects::Objects;
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use types::{Code, InodeId};
 
@@ -10,6 +11,13 @@ use crate::protocol::stored::StoredMetadata as _;
 
 /// The attribute of a bucket's directory that holds the options of `PutBucketEncryption`.
 pub(crate) const OPTIONS_ATTRIBUTE: &[u8] = b"trusted.s3.encryption";
+
+/// The attribute of a bucket's directory that is present while the bucket refuses new objects with customer keys.
+pub(crate) const BLOCKED_ATTRIBUTE: &[u8] = b"trusted.s3.blocks-sse-c";
+
+pub(super) async fn blocks_customer_keys(superuser: &Objects, directory: InodeId) -> S3Result<bool> {
+    Ok(superuser.attribute(directory, BLOCKED_ATTRIBUTE).await.map_err(failure::to_s3)?.is_some())
+}
 
 /// The key that new objects of a bucket get by default.
 #[derive(Debug, Clone)]

@@ -12,7 +12,7 @@ use s3s::{S3Error, S3ErrorCode, S3Result};
 use types::InodeId;
 
 use crate::auth::acl::{CannedAcl, OwnershipMode};
-use crate::auth::bucket_encryption::BucketEncryption;
+use crate::auth::bucket_encryption::{BucketEncryption, blocks_customer_keys};
 use crate::auth::policy::{Policy, PolicyRecord};
 use crate::auth::public_access::PublicAccessBlock;
 use crate::protocol::cors::CorsRules;
@@ -40,6 +40,7 @@ pub(crate) struct CachedBucket {
     pub(crate) is_versioned: bool,
     pub(crate) lifecycle: Vec<LifecycleRule>,
     pub(crate) encryption: Option<BucketEncryption>,
+    pub(crate) blocks_customer_keys: bool,
 }
 
 #[derive(Debug)]
@@ -134,10 +135,14 @@ impl Buckets {
         let BucketDetails { bucket: info, versioning, lifecycle, .. } =
             superuser.bucket_details(name).await.map_err(failure::to_s3)?;
         let inode = info.attributes.inode;
-        let (ownership, canned_acl) = if info.attributes.no_xattrs {
-            (OwnershipMode::default(), CannedAcl::Owner)
+        let (ownership, canned_acl, blocks_customer_keys) = if info.attributes.no_xattrs {
+            (OwnershipMode::default(), CannedAcl::Owner, false)
         } else {
-            tokio::try_join!(OwnershipMode::load(&superuser, inode), CannedAcl::load(&superuser, inode))?
+            tokio::try_join!(
+                OwnershipMode::load(&superuser, inode),
+                CannedAcl::load(&superuser, inode),
+                blocks_customer_keys(&superuser, inode)
+            )?
         };
         let encryption = Box::pin(BucketEncryption::load(&self.0.client, inode)).await?;
         let owner = User { uid: info.attributes.uid, gid: info.attributes.gid, groups: Vec::new() };
@@ -153,6 +158,7 @@ impl Buckets {
             is_versioned: versioning.is_some(),
             lifecycle,
             encryption,
+            blocks_customer_keys,
         };
         for (setting, value) in info.settings {
             bucket.apply_setting(name, setting, &value);

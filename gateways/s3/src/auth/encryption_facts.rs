@@ -1,5 +1,6 @@
 //! The encryption of a request as policies see it, and the connections on which customer keys are accepted.
 
+use client::Client;
 use client::objects::{Objects, UploadName};
 use http::Extensions;
 use http_listener::HttpPeer;
@@ -32,6 +33,14 @@ pub(super) fn normalize(headers: &mut Vec<(String, String)>) {
     for (_, id) in headers.iter_mut().filter(|(name, _)| name == KEY_ID_HEADER) {
         *id = key_arn(key_name(id));
     }
+}
+
+/// Adds the other names of the key that a request names.
+pub(super) async fn add_aliases(facts: &mut RequestFacts, superuser: &Client) -> S3Result<()> {
+    let Some((_, id)) = facts.headers.iter().find(|(name, _)| name == KEY_ID_HEADER) else { return Ok(()) };
+    let names = superuser.encryption_key_names(key_name(id)).await.map_err(failure::to_s3)?;
+    facts.key_arns = names.iter().map(|name| key_arn(name)).collect();
+    Ok(())
 }
 
 /// Adds the encryption fields of a form.

@@ -1,6 +1,6 @@
 //! Decides the encryption of new objects, and describes that of existing ones.
 
-use s3s::{S3Error, S3Result};
+use s3s::{S3Error, S3ErrorCode, S3Result};
 use types::{Code, InodeId};
 
 use crate::auth::access::S3Caller;
@@ -17,6 +17,10 @@ pub(super) async fn choose(
 ) -> S3Result<(S3Caller, ObjectEncryption)> {
     let RequestedEncryption { managed, key, has_bucket_key, customer_key } = requested;
     if customer_key.is_some() {
+        if caller.buckets().find(bucket).await?.blocks_customer_keys {
+            let message = "This bucket blocks uploads with customer-provided keys (SSE-C).";
+            return Err(S3Error::with_message(S3ErrorCode::AccessDenied, message));
+        }
         caller.objects.check_customer_key_support().await.map_err(failure::to_s3)?;
         return Ok((caller, ObjectEncryption { customer_key, ..ObjectEncryption::default() }));
     }

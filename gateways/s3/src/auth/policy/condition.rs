@@ -123,10 +123,11 @@ impl PolicyCondition {
         if let ValueMatcher::Missing(missing) = self.matcher {
             return values.is_empty() == missing;
         }
-        let satisfies = |value: &ConditionValue| match self
-            .matcher
-            .matches(value, &|key: &ConditionKey| facts.text(key, requester))
-        {
+        let matches = |value: &ConditionValue| self.matcher.matches(value, &|key| facts.text(key, requester));
+        // Any name of a key stands for all of them, so that an alias evades no `Deny`.
+        let matches_alias = self.key == ConditionKey::Header(KEY_ID_HEADER)
+            && facts.key_arns.iter().any(|arn| matches(&ConditionValue::Text(arn.clone())) == Some(true));
+        let satisfies = |value: &ConditionValue| match matches_alias.then_some(true).or_else(|| matches(value)) {
             Some(is_match) => is_match != self.negated,
             None => self.negated && if_unresolved,
         };

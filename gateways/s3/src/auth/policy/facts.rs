@@ -28,6 +28,8 @@ pub(crate) struct RequestFacts {
     pub(crate) new_tags: Vec<(String, String)>,
     /// The existing tags of the object.
     pub(crate) tags: Vec<(String, String)>,
+    /// The ARNs of all names of the encryption key that the request names.
+    pub(crate) key_arns: Vec<String>,
 }
 
 /// The properties of a request's signature.

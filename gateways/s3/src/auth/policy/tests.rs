@@ -158,6 +158,7 @@ fn condition_operators_evaluate_correctly() {
         // 2026-01-01T00:00:00Z
         now: 1_767_225_600.0,
         new_tags: vec![("Team".to_owned(), "data".to_owned()), ("cost".to_owned(), "1".to_owned())],
+        key_arns: Vec::new(),
         tags: vec![("open".to_owned(), "yes".to_owned())],
         tls: None,
     };
