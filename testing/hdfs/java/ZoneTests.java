@@ -110,6 +110,7 @@ public class ZoneTests extends Fixture {
             shell("-rm", "-r", client.makeQualified(secret.getParent()).toString());
             assertTrue(fs.rename(trashed, zone));
             assertArrayEquals(content, read(fs, secret));
+            assertEquals(zone.toString(), fs.getEZForPath(secret).getPath());
         }
         String provider = "-Dhadoop.security.key.provider.path=jceks://file" + System.getProperty("java.io.tmpdir") + "/keys";
         shell(provider, "-Dfs.hdfs.impl.disable.cache=true", "-rm", "-r", secret.getParent().toString());

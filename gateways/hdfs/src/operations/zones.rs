@@ -3,7 +3,7 @@
 //! The gateway encrypts and decrypts. No reply has a `FileEncryptionInfo`, with which clients would call a KMS and decrypt again.
 //! The root directory is never a zone, so that a key of the whole cluster does not change the behavior of clients.
 
-use client::{InodeId, Path};
+use client::{Code, DirectoryKeyMode, InodeId, Path};
 use tracing::warn;
 
 use super::Call;
@@ -114,13 +114,19 @@ impl Call {
 
     /// Moves an entry to a trash that has another key. Clients without a KMS use the trash of their home directory for all zones.
     pub(super) async fn move_to_trash(&self, from: &HadoopPath, to: &HadoopPath) -> Result<(), client::Error> {
-        let entry = self.client().lstat(from).await?;
-        let key = if entry.is_directory() { self.client().directory_key(entry.inode).await? } else { None };
+        let status = self.client().link_status(from).await?;
+        let inode = status.attributes.inode;
+        let inherits_key = status.attributes.is_directory() && status.encryption_key.is_none();
+        let key = if inherits_key { self.client().directory_key(inode).await? } else { None };
         self.client().verbatim().rename(from, to, false).await?;
-        // A directory needs the key of its zone to move back there.
-        if let Some((key, _)) = key
-            && let Err(error) = self.state.identity.relay.client().set_directory_key(entry.inode, Some(&key)).await
-        {
+        // A directory needs the key of its zone to move back there, and then inherits it again.
+        let Some((key, _)) = key else { return Ok(()) };
+        let superuser = self.state.identity.relay.client();
+        let pinned = match superuser.set_directory_key_mode(inode, &key, DirectoryKeyMode::Pinned).await {
+            Err(error) if error.code() == Code::NotSupported => superuser.set_directory_key(inode, Some(&key)).await,
+            pinned => pinned,
+        };
+        if let Err(error) = pinned {
             warn!(%to, %error, "a directory in the trash has not kept its encryption key; its files have");
         }
         Ok(())
