@@ -13,6 +13,7 @@ mod encryption;
 #[doc(hidden)]
 pub mod fuzzing;
 mod listing;
+mod moved_file;
 mod notifications;
 mod properties;
 mod reader;

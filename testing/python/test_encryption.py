@@ -3,6 +3,7 @@
 import errno
 import multiprocessing
 import os
+from urllib.request import ProxyHandler, Request, build_opener
 
 import fsspec
 import pytest
@@ -49,6 +50,19 @@ def test_move_between_keys_keeps_content_and_attributes(fs, keyed_cluster):
     assert (describe("/b/new/tree"), fs.exists("/a/tree")) == (before, False)
     for name, data in files.items():
         assert (fs.cat(f"/b/new/tree/{name}"), fs.info(f"/b/new/tree/{name}")["encryption_key"]) == (data, "b")
+
+
+def test_move_between_keys_keeps_the_properties_of_an_object(fs, keyed_cluster):
+    keyed_cluster.run("object", "mb", "--root=/a", "first")
+    keyed_cluster.run("object", "mb", "--root=/b", "second")
+    access, secret = keyed_cluster.access_key(0)
+    variables = {"AWS_ENDPOINT_URL": keyed_cluster.start_s3(), "AWS_ACCESS_KEY_ID": access, "AWS_SECRET_ACCESS_KEY": secret}
+    url = keyed_cluster.run("object", "presign", "--method=PUT", "first/page", **variables).strip()
+    build_opener(ProxyHandler({})).open(Request(url, b"<p>", {"Content-Type": "text/html"}, method="PUT")).close()
+    fs.chmod("/a/first/page", 0o600)
+    fs.mv("/a/first/page", "/b/second/page")
+    [moved] = keyed_cluster.json("object", "stat", "second/page")
+    assert (moved["content_type"], moved["encryption_key"], fs.info("/b/second/page")["mode"] & 0o777) == ("text/html", "b", 0o600)
 
 
 def test_move_between_keys_refuses_a_file_with_a_writer(fs):

@@ -1,6 +1,6 @@
 //! Renames files and trees, and copies them where a directory with another encryption key refuses the rename.
 
-use client::{Attributes, Client, CreateOptions, MkdirOptions, Reason};
+use client::{Attributes, Client, MkdirOptions, Reason};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use types::{Code, Path};
@@ -31,15 +31,7 @@ async fn move_file(client: &Client, original: &Attributes, source: &Path, target
     if original.writing {
         return Err(busy());
     }
-    let options = CreateOptions {
-        overwrite: true,
-        mode: 0o600,
-        uid: Some(original.uid),
-        gid: Some(original.gid),
-        ..CreateOptions::default()
-    };
-    let copy = client.copy(source, target, options).await?;
-    client.copy_attributes(original, &copy).await?;
+    client.copy_for_move(original, source, target).await?;
     let state = |file: &Attributes| (file.inode, file.length, file.mtime, file.writing);
     if state(&client.lstat(source).await?) != state(original) {
         return Err(busy());

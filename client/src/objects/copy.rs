@@ -84,7 +84,7 @@ impl Objects {
 
     /// Returns the etag of the object that was copied, and the copy.
     #[boxed(Sync)]
-    async fn duplicate_current(
+    pub(super) async fn duplicate_current(
         &self,
         from: (&str, &[u8]),
         to: (&str, &[u8]),
