@@ -168,6 +168,19 @@ def test_encryption_values_of_the_manual_reach_only_the_namenodes(tmp_path):
     assert [name for name, pod in render(f"--values={file}").items() if values["secret"] in json.dumps(pod)] == ["ashlar-namenode"]
 
 
+def test_namenodes_get_a_token_for_vault(tmp_path):
+    (file := tmp_path / "values.yaml").write_text(blocks(PAGE, "Encryption at rest", "yaml")[1])
+    assert hook_errors(tmp_path, f"--values={file}") == []
+    pod = render(f"--values={file}")["ashlar-namenode"]["spec"]
+    [volume] = (volume for volume in pod["volumes"] if volume["name"] == "vault-token")
+    assert volume["projected"]["sources"] == [{"serviceAccountToken": {"path": "token", "audience": "vault", "expirationSeconds": 3600}}]
+    assert {"name": "vault-token", "mountPath": "/vault"} in pod["containers"][0]["volumeMounts"]
+    assert pod["containers"][0]["readinessProbe"]["httpGet"]["path"] == "/livez?ready=1"
+    shown = run("helm", "template", "ashlar", CHART, "--set=image.repository=ashlar", f"--values={file}", "--show-only=templates/sign-on.yaml")
+    accounts = [found["metadata"]["name"] for found in yaml.safe_load_all(shown) if found["kind"] == "ServiceAccount"]
+    assert accounts == [pod["serviceAccountName"]] == ["ashlar-namenode"]
+
+
 def test_mount_pod_runs_with_the_program_of_0_3(tmp_path):
     """The commands that would change this machine are replaced, and the old program only checks its arguments."""
     container = render("--set=csi.mountOptions={noatime}")["ashlar-csi-mount"]["spec"]["containers"][0]

@@ -113,6 +113,8 @@ encryption:
   secret: ""
   # Keys of the section [namenode.encryption], such as {master_key_file: /encryption/master.key}.
   settings: {}
+  # If the settings name the file /vault/token, it has a token of the namenodes' service account with this audience.
+  vaultAudience: vault
 
 metrics:
   # Networks that may read metrics without a key.

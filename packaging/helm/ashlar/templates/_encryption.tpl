@@ -9,3 +9,8 @@
 {{- end }}
 {{- end }}
 {{- end }}
+
+{{/* Prints "true" if the namenodes log in to Vault with the token of their service account. */}}
+{{- define "ashlar.encryption.usesToken" -}}
+{{- if contains "\"/vault/token\"" (toJson (.Values.encryption | default dict).settings) }}true{{ end }}
+{{- end }}

@@ -81,11 +81,12 @@ imagePullPolicy: {{ .Values.image.pullPolicy }}
 {{- end }}
 {{- end }}
 
-{{/* The probes do not depend on the health of the cluster, which a restart would not improve. */}}
+{{/* The probes do not depend on the health of the cluster, which a restart would not improve. A namenode that has lost encryption keys
+is not ready, which halts a rolling update before the others lose them too. */}}
 {{- define "ashlar.nodeProbes" -}}
 {{- $get := "{path: /livez, port: https, scheme: HTTPS}" -}}
 startupProbe: {httpGet: {{ $get }}, periodSeconds: 2, timeoutSeconds: 5, failureThreshold: 1800}
-readinessProbe: {httpGet: {{ $get }}, periodSeconds: 5, timeoutSeconds: 5}
+readinessProbe: {httpGet: {path: "/livez?ready=1", port: https, scheme: HTTPS}, periodSeconds: 5, timeoutSeconds: 5}
 livenessProbe: {httpGet: {{ $get }}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6, terminationGracePeriodSeconds: 30}
 {{- end }}
 

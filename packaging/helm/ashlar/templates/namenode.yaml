@@ -2,6 +2,7 @@
 {{- $signOn := include "ashlar.signOn" . | fromJson }}
 {{- $password := and $signOn.directory.settings $signOn.directory.passwordSecret }}
 {{- $encryption := (.Values.encryption | default dict).secret }}
+{{- $usesVaultToken := include "ashlar.encryption.usesToken" . }}
 {{- $clientSecrets := list }}
 {{- range $signOn.providers }}
 {{- if .clientSecret }}
@@ -29,7 +30,7 @@ spec:
           {{- include "ashlar.keysContainer" (list . "once") | nindent 10 }}
       {{- else }}
       {{- /* If the name were only removed, the API server would restore it from the deprecated field `serviceAccount`. */}}
-      serviceAccountName: default
+      serviceAccountName: {{ if $usesVaultToken }}{{ include "ashlar.prefix" . }}-namenode{{ else }}default{{ end }}
       automountServiceAccountToken: false
       {{- end }}
       terminationGracePeriodSeconds: {{ add .Values.stopWaitSeconds 90 }}
@@ -79,6 +80,9 @@ spec:
             {{- if $encryption }}
             - {name: encryption, mountPath: /encryption}
             {{- end }}
+            {{- if $usesVaultToken }}
+            - {name: vault-token, mountPath: /vault}
+            {{- end }}
         {{- if $signOn.kubernetes }}
         - name: kubernetes-keys
           {{- include "ashlar.keysContainer" (list . "repeat") | nindent 10 }}
@@ -102,5 +106,12 @@ spec:
         {{- if $encryption }}
         - name: encryption
           secret: {secretName: {{ quote $encryption }}, defaultMode: 0440}
+        {{- end }}
+        {{- if $usesVaultToken }}
+        - name: vault-token
+          projected:
+            defaultMode: 0440
+            sources:
+              - serviceAccountToken: {path: token, audience: {{ .Values.encryption.vaultAudience | default "vault" | quote }}, expirationSeconds: 3600}
         {{- end }}
   volumeClaimTemplates: {{- include "ashlar.claim" $role | nindent 4 }}

@@ -6,7 +6,7 @@ metadata: {{- include "ashlar.metadata" (list . "sign-on") | nindent 2 }}
 data: {{ include "ashlar.signOnFiles" . }}
 {{- end }}
 {{- /* These accounts have no roles. By default, Kubernetes lets every service account read its public keys. */}}
-{{- range $role, $isNeeded := dict "namenode" $signOn.kubernetes "csi-mount" $signOn.csi }}
+{{- range $role, $isNeeded := dict "namenode" (or $signOn.kubernetes (include "ashlar.encryption.usesToken" .)) "csi-mount" $signOn.csi }}
 {{- if $isNeeded }}
 ---
 apiVersion: v1
