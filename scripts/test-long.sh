@@ -33,7 +33,7 @@ test_release() {
         ASHLAR_TEST_RELEASE=$1 cargo nextest run --workspace --locked --tests -E 'test(/_beside_release$/)'
 }
 
-step "tools" scripts/tools.sh nextest cluster mount exports hdfs_programs hdfs_warehouse packaging thrasher keycloak
+step "tools" scripts/tools.sh nextest cluster mount exports hdfs_programs hdfs_warehouse packaging thrasher encryption keycloak
 step "build" scripts/binary.sh
 step "last release" scripts/released.sh "$(<integration-tests/released/NEWEST)"
 [ "$step_status" -eq 0 ] || finish_steps
@@ -58,6 +58,7 @@ step "interface thrasher" scripts/isolate.sh testing/interfaces/run.sh --seed "$
 # All thrashers mix encrypted and plaintext data. In this further run, every trial is encrypted and coded.
 step "interface thrasher, encrypted and coded" scripts/isolate.sh testing/interfaces/run.sh --seed "$first_seed" --seconds "$seconds" \
     --also encryption coding
+ASHLAR_TEST_SEED=$first_seed KEY_SEARCH_SECONDS=$seconds step "search of keys" scripts/isolate.sh testing/encryption/run.sh search
 step "simulation" cargo run "${sim[@]}" -- --seeds "$first_seed..$((first_seed + 3 * seconds))"
 # A shorter run may miss a rare event.
 reach=()

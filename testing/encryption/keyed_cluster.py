@@ -1,6 +1,8 @@
 """A cluster whose master keys a test changes."""
 
 import secrets
+import urllib.error
+import urllib.request
 from pathlib import Path
 from typing import Any
 
@@ -69,6 +71,14 @@ class KeyedCluster(Deployment):
             done = self.attempt("fs", "cat", prefix + name)
             assert (done.returncode, done.stdout) == (1, "") and message in done.stderr, done
         assert message in self.refusal("fs", "put", "-", prefix + "refused")
+
+    def is_ready(self, name: str) -> bool:
+        """Returns the result of the readiness probe of a namenode."""
+        try:
+            urllib.request.urlopen(f"{self.web_page(name)}/livez?ready=1", timeout=TIMEOUT).close()
+        except urllib.error.URLError:
+            return False
+        return True
 
     def wait_for_gauges(self, **values: int) -> None:
         expected = {f"ashlar_namenode_{name}": value for name, value in values.items()}

@@ -12,10 +12,11 @@ suite=${1:?the name of a suite}
 need_tool thrasher/bin/pytest encryption "encryption suite $suite"
 python=$tools/thrasher/bin/python
 case $suite in
-keys | erasure) ;;
+keys | erasure | recipes) ;;
 vault) need_tool vault/bin/vault encryption "encryption suite $suite" ;;
 *)
     [[ $(id -u) -eq 0 && -e /dev/fuse ]] || skip "encryption suite $suite" "it needs root and /dev/fuse"
+    [ "$suite" != search ] || need_tool vault/bin/vault encryption "encryption suite $suite"
     unpack_wheel
     ;;
 esac

@@ -128,7 +128,8 @@ def test_wrong_or_missing_master_key_is_named(cluster, master):
     for encryption, found in [(key_file(path), str(path)), (None, "has none")]:
         cluster.restart_with(encryption)
         assert found in cluster.wait_for_finding("unavailable-key", f"{name} is needed")["what"]
-        wait_until("the datanode is back, and the cluster is degraded", lambda: cluster.status()["health"] == "degraded", TIMEOUT)
+        wait_until("the datanode is back", lambda: cluster.status()["datanodes"]["alive"] == 1, TIMEOUT)
+        assert cluster.status()["health"] == "unavailable"
         cluster.check_refused("/k/", "unavailable")
         for arguments in (["create", "other"], ["rewrap"]):
             assert name in cluster.refusal(*ENCRYPTION, *arguments)
@@ -161,6 +162,62 @@ def test_every_running_namenode_must_unwrap(start_cluster, master, tmp_path):
     cluster.run("admin", "raft", "transfer", "3")
     cluster.check_samples("/k/")
     cluster.check_samples("/k/new-")
+
+
+def test_lost_master_key_is_replaced_without_a_restart(start_cluster, master, tmp_path):
+    cluster = start_cluster(master, namenodes=3)
+    cluster.fill("k")
+    old_names = cluster.master_keys()
+    master["master_key_file"].unlink()
+    new = key_file(tmp_path / "new.key")
+    cluster.configure({"namenode": {"encryption": new}}, "nn1", "nn2")
+    assert "namenode 3" in cluster.refusal(*ENCRYPTION, "rewrap", "--reload")
+    cluster.wait_for_finding("master-key-file", "still wraps keys")
+    assert "would lack encryption keys" in cluster.refusal("admin", "ok-to-stop", "nn1")
+    cluster.check_samples("/k/")
+
+    cluster.configure({"namenode": {"encryption": new}}, "nn3")
+    cluster.encryption("rewrap", "--reload")
+    assert not old_names & cluster.master_keys()
+    wait_until("the old master key is forgotten", lambda: not cluster.findings("master-key-file", "has changed"), TIMEOUT)
+    cluster.restart("nn2")
+    assert not cluster.findings("different-settings")
+    cluster.restart()
+    cluster.check_samples("/k/")
+
+
+def test_required_key_is_shown_and_its_exceptions_are_named(cluster):
+    require = ("admin", "policy", "set", "key", "k", "--require", "--path", "/k")
+    cluster.encryption("create", "other")
+    cluster.create_encrypted_directory("/k/own", "other")
+    cluster.write_samples("/k/own/")
+    assert "/k/own sets a key of its own, other" in cluster.refusal(*require)
+    cluster.run("admin", "policy", "unset", "key", "--path", "/k/own")
+    cluster.run(*require)
+    assert "encryption key k (required)" in cluster.run("fs", "stat", "/k")
+    assert {"name": "required_key", "value": "k", "from": "/k"} in cluster.json("admin", "policy", "ls", "--path", "/k/own")
+    assert "requires the encryption key k" in cluster.refusal("fs", "encrypt", "--key", "other", "/k/small")
+    cluster.encryption("rotate", "k")
+    assert cluster.attempt("fs", "append", "-", "/k/large", stdin="more").returncode == 0
+    assert cluster.json("fs", "stat", "/k/large")[0]["key_versions"] == ["k@v1", "k@v2"]
+    report = cluster.run("admin", "fsck", "/k")
+    assert "/k/own/small: OTHER KEY below required key k" in report and "2 files under key other@v1" in report
+    cluster.run("fs", "encrypt", "-R", "--replace-keys", "/k")
+    assert cluster.json("admin", "fsck", "/k")[-1]["summary"]["key_versions"] == {"k@v2": 4}
+    cluster.run("admin", "policy", "set", "key", "k", "--require=false", "--path", "/k")
+    cluster.run("fs", "encrypt", "--key", "other", "/k/small")
+
+
+def test_alias_selects_a_key_but_does_not_change_it(cluster):
+    cluster.encryption("alias", "k", "old")
+    cluster.create_encrypted_directory("/aliased", "old")
+    assert cluster.attempt("fs", "put", "--key", "old", "-", "/chosen", stdin="x" * 100_000).returncode == 0
+    assert [found["encryption_key"] for found in cluster.json("fs", "stat", "/aliased", "/chosen")] == ["k", "k"]
+    assert "k (old)" in cluster.encryption("ls")
+    assert "use the name of its key, k" in cluster.refusal(*ENCRYPTION, "disable", "old")
+    assert "alias k old --remove" in cluster.refusal(*ENCRYPTION, "create", "old")
+    cluster.encryption("alias", "k", "old", "--remove")
+    cluster.encryption("create", "old")
 
 
 def test_restore_needs_its_master_key_and_undoes_destruction(cluster, master, tmp_path):

@@ -7,6 +7,7 @@ from harness.disk_search import search
 from harness.ports import reserve_ports
 from harness.wait import TIMEOUT, wait_until
 from keyed_cluster import key_file, write_secret
+from token_reviewer import TokenReviewer
 from vault import Vault, VaultProxy
 
 OFTEN = {"refresh_interval": "200ms"}
@@ -111,6 +112,12 @@ def test_members_with_keys_lead_and_are_not_stopped_during_an_outage(start_clust
     cluster.wait_for_finding("unavailable-key", "Connection refused")
     assert "it lacks encryption keys" in cluster.refusal("admin", "raft", "transfer", "1")
     cluster.check_samples("/k/")
+    assert cluster.status()["health"] == "degraded"
+    assert [cluster.is_ready(name) for name in cluster.namenodes] == [False, True, True]
+    # Once no member has the keys, a rolling update must be able to bring other settings.
+    cluster.restart_with(encryption)
+    wait_until("all members are ready", lambda: all(map(cluster.is_ready, cluster.namenodes)), TIMEOUT)
+    assert cluster.status()["health"] == "unavailable"
 
 
 def test_read_after_crash_waits_for_slow_vault(start_cluster, proxy):
@@ -129,7 +136,7 @@ def test_refusal_removes_keys_until_it_ends(start_cluster, vault):
     cluster.fill("k")
     token = settings["token_file"].read_text().strip()
     vault.call("auth/token/revoke", token=token)
-    assert cluster.wait_for_finding("unavailable-key", "permission denied")["severity"] == "degraded"
+    assert cluster.wait_for_finding("unavailable-key", "permission denied")["severity"] == "unavailable"
     cluster.check_refused("/k/", "unavailable")
     vault.issue_token(settings["key"])
     cluster.wait_for_gauges(unavailable_keys=0)
@@ -182,6 +189,40 @@ def test_login_is_repeated_at_another_address(start_cluster, vault, tmp_path):
     vault.call("auth/machines/role/ashlar/secret-id/destroy", secret_id=secret.read_text().strip())
     vault.call("sys/leases/revoke-prefix/auth/machines/login", sync=True)
     assert "is refused" in cluster.refusal("admin", "encryption", "rotate", "k")
+
+
+def test_namenode_logs_in_with_a_service_account(start_cluster, vault, tmp_path):
+    settings = vault.create_key()
+    del settings["token_file"]
+    with TokenReviewer() as reviewer:
+        vault.call("sys/auth/kubernetes", type="kubernetes")
+        vault.call("auth/kubernetes/config", kubernetes_host=reviewer.start(), kubernetes_ca_cert=vault.ca_file.read_text(), disable_local_ca_jwt=True)
+        binding = {"bound_service_account_names": ["ashlar-namenode"], "bound_service_account_namespaces": ["ashlar"], "audience": "vault"}
+        vault.call("auth/kubernetes/role/ashlar", token_policies=[settings["key"]], **binding)
+        token = write_secret(tmp_path / "token", reviewer.issue("ashlar-namenode"))
+        token.chmod(0o644)
+        cluster = start_cluster({"vault": settings | {"auth": "kubernetes", "auth_role": "ashlar", "auth_secret_file": token}} | NEVER)
+        cluster.fill("k")
+        for account, is_accepted in ("another", False), ("ashlar-namenode", True):
+            write_secret(token, reviewer.issue(account))
+            vault.call("sys/leases/revoke-prefix/auth/kubernetes/login", sync=True)
+            assert (cluster.attempt("admin", "encryption", "rotate", "k").returncode == 0) == is_accepted
+
+
+def test_reload_is_refused_if_it_would_lose_keys(start_cluster, vault, proxy, tmp_path):
+    settings = proxy.create_key()
+    cluster = start_cluster({"vault": settings} | OFTEN)
+    cluster.fill("k")
+    cluster.configure({"namenode": {"encryption": {"vault": {"token_file": write_secret(tmp_path / "token", "wrong")}}}})
+    assert "is refused" in cluster.refusal("admin", "encryption", "rewrap", "--reload")
+    cluster.encryption("rotate", "k")
+    # The key service is gone for ever.
+    proxy.close()
+    cluster.configure({"namenode": {"encryption": {"vault": None} | key_file(tmp_path / "master.key")}})
+    cluster.encryption("rewrap", "--reload")
+    cluster.wait_for_gauges(master_key_failing=0, unavailable_keys=0)
+    cluster.restart()
+    cluster.check_samples("/k/")
 
 
 def test_rewrap_moves_between_file_and_vault(start_cluster, vault, tmp_path):

@@ -77,6 +77,8 @@ class VaultProxy(ExitStack):
         self.answer: tuple[int, bytes] | None = None
         # The namespace of each request so far.
         self.requests: list[str | None] = []
+        # The last 32 characters of each secret that Vault has wrapped.
+        self.ciphertexts: list[bytes] = []
 
     def create_key(self) -> Table:
         return self.vault.create_key() | {"address": f"http://127.0.0.1:{self.port}"}
@@ -95,6 +97,7 @@ class VaultProxy(ExitStack):
                 # The namenode may have given up.
                 with suppress(OSError):
                     status, body = proxy.answer or proxy.vault.post(self.path, request, self.headers["X-Vault-Token"])
+                    proxy.ciphertexts += re.findall(rb'"ciphertext":"[^"]*([^"]{32})"', body)
                     self.send_response_only(status)
                     self.end_headers()
                     self.wfile.write(body)
