@@ -266,15 +266,15 @@ def test_quickstart_starts_with_and_without_its_master_key(start_cluster, master
 
 
 def test_new_backup_has_nothing_that_was_replaced(cluster):
-    backup, marker = cluster.root / "backup", secrets.token_hex(16)
+    backup, marker = cluster.root / "backup", secrets.token_urlsafe(24)
     cluster.run("fs", "mkdir", "/people")
     assert cluster.attempt("fs", "put", "-", "/people/salary", stdin=marker).returncode == 0
     cluster.run("admin", "backup", backup)
-    assert marker.encode() in backup.read_bytes()
+    assert search([backup], {"marker": marker.encode()})
     cluster.run("admin", "policy", "set", "key", "k", "--path", "/people")
     cluster.run("fs", "encrypt", "-R", "/people")
     cluster.run("admin", "backup", backup)
-    assert marker.encode() not in backup.read_bytes()
+    assert not search([backup], {"marker": marker.encode()})
     wait_until("the copies are removed", lambda: not list(cluster.root.glob("nn1/state-snapshot-*-*")), TIMEOUT)
 
 
