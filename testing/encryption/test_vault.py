@@ -9,6 +9,7 @@ from harness.wait import TIMEOUT, wait_until
 from keyed_cluster import key_file, write_secret
 from token_reviewer import TokenReviewer
 from vault import Vault, VaultProxy
+from vault_cluster import VaultCluster, address_of
 
 OFTEN = {"refresh_interval": "200ms"}
 NEVER = {"refresh_interval": "24h"}
@@ -189,6 +190,24 @@ def test_login_is_repeated_at_another_address(start_cluster, vault, tmp_path):
     vault.call("auth/machines/role/ashlar/secret-id/destroy", secret_id=secret.read_text().strip())
     vault.call("sys/leases/revoke-prefix/auth/machines/login", sync=True)
     assert "is refused" in cluster.refusal("admin", "encryption", "rotate", "k")
+
+
+def test_namenode_uses_a_standby_and_passes_a_sealed_server(start_cluster, tmp_path):
+    with VaultCluster(tmp_path) as vault:
+        vault.start()
+        active, standby, _ = vault.ports
+        settings = vault.create_key()
+        del settings["ca_file"]
+        cluster = start_cluster({"vault": settings | {"address": address_of(standby)}} | OFTEN)
+        cluster.fill("k")
+        assert vault.active_port() == active
+        vault.call("sys/seal")
+        wait_until("a standby has taken over", lambda: vault.active_port() not in (None, active), TIMEOUT)
+        cluster.check_samples("/k/")
+        cluster.restart_with({"vault": settings | {"address": list(map(address_of, vault.ports))}} | OFTEN)
+        cluster.wait_for_gauges(master_key_failing=0, unavailable_keys=0)
+        cluster.check_samples("/k/")
+        assert "version 2" in cluster.encryption("rotate", "k")
 
 
 def test_namenode_logs_in_with_a_service_account(start_cluster, vault, tmp_path):
