@@ -90,6 +90,7 @@ episodes! {
     encryption::encrypt_and_disable,
     encryption::replace_master_key,
     encryption::wrong_master_key,
+    encryption::retire_and_destroy,
 }
 
 const SHARES: usize = EPISODES.len().div_ceil(SHARE_SIZE);

@@ -91,7 +91,7 @@ class RotateKey(Command):
 
 @dataclass(frozen=True)
 class ReadWithDisabledKey(Operation):
-    """Disables the key of a file, tries to read it, and enables the key."""
+    """Finds a file among the uses of its key, disables that key, tries to read it, and enables the key."""
 
     method = "read"
     weight = 0.5
@@ -112,6 +112,9 @@ class ReadWithDisabledKey(Operation):
     def perform(self, trial: Trial, step: Step) -> Result:
         key = key_of(trial, self.path)
         client = trial.client(step)
+        uses = trial.world.json("admin", "encryption", "uses", key)
+        if join(trial.root, self.path) not in (use["path"] for use in uses):
+            raise Violation(Check.ENCRYPTION, f"the uses of {key} omit {self.path!r}")
         trial.world.run("admin", "encryption", "disable", key)
         try:
             actual = trial.call(lambda: client.read(self.path))
