@@ -5,6 +5,7 @@ mod mount;
 mod program;
 mod stream;
 
+use std::collections::BTreeMap;
 use std::ffi::c_int;
 use std::fs::File;
 use std::path::Path;
@@ -38,6 +39,8 @@ pub(crate) struct ClientHost {
     syncs: Mutex<SyncCounts>,
     /// The files whose lease a program holds or may hold, once for each such program.
     leases: Mutex<Vec<FileName>>,
+    /// The name under which each published file was written, by its node.
+    temporary_names: Mutex<BTreeMap<u64, String>>,
     unfinished: AtomicUsize,
 }
 
@@ -78,6 +81,7 @@ impl ClientHost {
             ledger: tempfile::tempfile().expect("a temporary file can be created"),
             incarnation: Mutex::new(world.history.new_incarnation()),
             syncs: Mutex::default(),
+            temporary_names: Mutex::default(),
             leases: Mutex::default(),
             unfinished: AtomicUsize::new(world.plan.programs.iter().filter(|program| program.client == index).count()),
         })

@@ -43,6 +43,10 @@ pub(crate) struct OpenFile<'a> {
 }
 
 impl OpenFile<'_> {
+    pub(crate) const fn node(&self) -> u64 {
+        self.inode.node
+    }
+
     fn call(&self, opcode: Opcode, arguments: Arguments) -> Reply {
         self.inode.kernel.connection.call(opcode, self.inode.node, arguments)
     }

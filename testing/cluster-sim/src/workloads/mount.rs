@@ -373,6 +373,7 @@ impl<'a> MountProgram<'a> {
         let (id, length) = (self.context.history.new_id(), self.context.length());
         let temporary = format!("{name}.{id}");
         let file = self.kernel.create(&temporary, self.owner)?;
+        self.context.host.temporary_names.lock().insert(file.node(), temporary.clone());
         let written = file.write(0, &payload::bytes(id, 0..length));
         written.and(file.close())?;
         let change = self.context.begin_with_id(id, Effect::Replace(Some(length)), None);
@@ -383,8 +384,11 @@ impl<'a> MountProgram<'a> {
         let began = self.context.history.now();
         let content = match self.open(libc::O_RDONLY) {
             Ok(file) => {
-                let bytes = file.read(0..4 * FILE_LENGTH);
+                let (node, bytes) = (file.node(), file.read(0..4 * FILE_LENGTH));
                 file.close()?;
+                if bytes.as_ref().is_ok_and(Vec::is_empty) && self.is_rename_undone(node)? {
+                    return Ok(());
+                }
                 Content::Bytes { offset: 0, bytes: bytes?, is_end: true }
             }
             Err(libc::ENOENT) => Content::Missing,
@@ -392,5 +396,17 @@ impl<'a> MountProgram<'a> {
         };
         self.record_read(began, CACHE_BOUND, content);
         Ok(())
+    }
+
+    /// Returns whether the deferred rename of a file was lost. A program that has already found the file then reads its last
+    /// committed state, which may be empty.
+    fn is_rename_undone(&self, node: u64) -> CallResult<bool> {
+        let temporary = self.context.host.temporary_names.lock().get(&node).cloned();
+        let Some(temporary) = temporary.filter(|_| self.is_deferred()) else { return Ok(false) };
+        match self.kernel.open(&temporary, libc::O_RDONLY, self.owner) {
+            Ok(file) => file.close().map(|()| true),
+            Err(libc::ENOENT) => Ok(false),
+            Err(errno) => Err(errno),
+        }
     }
 }
