@@ -278,6 +278,25 @@ def test_new_backup_has_nothing_that_was_replaced(cluster):
     wait_until("the copies are removed", lambda: not list(cluster.root.glob("nn1/state-snapshot-*-*")), TIMEOUT)
 
 
+def test_restore_uses_the_required_key_in_a_directory_that_returns_with_another(cluster):
+    cluster.encryption("create", "next")
+    cluster.run("fs", "mkdir", "-p", "/top/strict/inner")
+    cluster.run("admin", "policy", "set", "key", "k", "--require", "--path", "/top/strict")
+    cluster.write_samples("/top/strict/inner/")
+    cluster.run("fs", "snapshot", "allow", "/top")
+    cluster.run("fs", "snapshot", "create", "/top", "before")
+    cluster.run("fs", "mv", "/top/strict/inner", "/top/outside")
+    cluster.run("fs", "rm", "--skip-trash", "/top/outside/small")
+    cluster.run("admin", "policy", "set", "key", "next", "--path", "/top/strict")
+    done = cluster.attempt("fs", "snapshot", "restore", "--yes", "/top", "before")
+    assert done.returncode == 0 and "requires the encryption key next" in done.stderr, done
+    cluster.check_samples("/top/strict/inner/")
+    assert cluster.json("fs", "stat", "/top/strict/inner/small")[0]["encryption_key"] == "next"
+    assert "requires the encryption key next" in cluster.refusal("fs", "put", "-", "/top/strict/inner/new")
+    cluster.run("admin", "policy", "unset", "key", "--path", "/top/strict/inner")
+    cluster.write_samples("/top/strict/inner/new-")
+
+
 def test_chosen_key_is_replaced_only_on_request(cluster):
     def keys():
         return [cluster.json("fs", "stat", f"/k/{name}")[0]["encryption_key"] for name in ("chosen", "small")]

@@ -1,4 +1,4 @@
-"""Searches for faults in the life of encryption keys. KEY_SEARCH_SECONDS sets a duration instead of a number of seeds."""
+"""Searches for faults in the life of encryption keys. KEY_SEARCH_SECONDS sets a duration, and KEY_SEARCH_SEED the first seed."""
 
 import itertools
 import logging
@@ -25,11 +25,12 @@ def world(tmp_path_factory):
 def test_destroying_a_key_erases_exactly_its_content(world, caplog):
     caplog.set_level(logging.INFO, "key_trial")
     deadline = time.monotonic() + int(os.environ.get("KEY_SEARCH_SECONDS", "0"))
+    first = int(os.environ.get("KEY_SEARCH_SEED") or seed(1))
     done = Counter()
     for count in itertools.takewhile(lambda count: count < SEEDS or time.monotonic() < deadline, itertools.count()):
         caplog.clear()
-        print("seed", seed(1) + count)
-        trial = KeyTrial(world, seed(1) + count)
+        print("seed", first + count)
+        trial = KeyTrial(world, first + count)
         # The first trial also has each rare step once.
         for name in [""] * STEPS + (list(WEIGHTS) if count == 0 else []):
             trial.step(name)

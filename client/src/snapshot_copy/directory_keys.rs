@@ -87,11 +87,11 @@ impl TransferPlan<'_> {
         };
         if let Some(key) = key {
             if current.is_required && !source.is_required {
-                return self.note_required_key(directory, &key.name).await;
+                return self.note_required_key(directory, &key.name).await.map(drop);
             }
             match self.copier.target.set_directory_key(directory, Some(&key.name)).await {
                 Err(error) if error.reason() == Some(Reason::KeyRequired) => {
-                    return self.note_required_key(directory, &key.name).await;
+                    return self.note_required_key(directory, &key.name).await.map(drop);
                 }
                 Err(error) if is_denial(&error) && self.may_inherit(directory, &key).await? => return Ok(()),
                 result => result?,

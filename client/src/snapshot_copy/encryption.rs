@@ -113,14 +113,13 @@ impl TransferPlan<'_> {
         Ok(inherited == key.name || !self.is_mirror())
     }
 
-    /// Reports that a directory of the target requires another key than `wanted`.
-    pub(super) async fn note_required_key(&self, directory: InodeId, wanted: &str) -> Result<(), Error> {
-        if let Some((key, from)) = self.copier.target.required_key(directory).await? {
-            self.copier.progress.add_notice(&format!(
-                "{from} requires the encryption key {key}, which new files there get instead of {wanted}"
-            ));
-        }
-        Ok(())
+    /// Reports that a directory of the target requires another key than `wanted`, and returns that key.
+    pub(super) async fn note_required_key(&self, directory: InodeId, wanted: &str) -> Result<Option<String>, Error> {
+        let Some((key, from)) = self.copier.target.required_key(directory).await? else { return Ok(None) };
+        self.copier.progress.add_notice(&format!(
+            "{from} requires the encryption key {key}, which new files there get instead of {wanted}"
+        ));
+        Ok(Some(key))
     }
 
     /// Returns the key of new files in a directory of the target.
@@ -145,22 +144,36 @@ impl TransferPlan<'_> {
             return Err(refusal("copy", place.1.as_bytes(), Code::NotSupported, message.to_owned()));
         }
         let key = self.required_key(original.encryption_key.as_deref(), None).await?;
-        let Some(name) = key.as_ref().map(|key| key.name.as_str()).or(default_key) else {
-            return copier.create(original, place).await;
-        };
+        let name = key.as_ref().map(|key| key.name.as_str()).or(default_key);
         let is_chosen = key.is_some() && original.is_key_chosen;
-        let target = &copier.target.with_encryption_key(name).await?.recording_key_choice(is_chosen);
-        match (ContentCopier { target, ..copier }.create(original, place.clone()).await, &key) {
-            (Err(error), _) if error.reason() == Some(Reason::KeyRequired) => {
-                self.note_required_key(place.0, name).await?;
-                copier.create(original, place).await
-            }
+        let result = match (create_under(copier, original, place.clone(), name, is_chosen).await, &key) {
             (Err(error), Some(key)) if is_denial(&error) && self.may_inherit(place.0, key).await? => {
-                copier.create(original, place).await
+                copier.create(original, place.clone()).await
             }
             (result, _) => result,
+        };
+        if !result.as_ref().is_err_and(|error| error.reason() == Some(Reason::KeyRequired)) {
+            return result;
         }
+        let required = self.note_required_key(place.0, name.unwrap_or("the key of their directory")).await?;
+        // Inheriting needs no right, but a directory that a transfer has moved may set another key than the required one.
+        let inherited = self.effective_key(place.0).await?;
+        let named = required.as_deref().filter(|_| required != inherited);
+        create_under(copier, original, place, named, false).await
     }
+}
+
+/// Creates a copy under a key, or else under that of its directory.
+async fn create_under(
+    copier: ContentCopier<'_>,
+    original: &InodeStatus,
+    place: (InodeId, Name),
+    key: Option<&str>,
+    is_chosen: bool,
+) -> Result<Attributes, Error> {
+    let Some(key) = key else { return copier.create(original, place).await };
+    let target = &copier.target.with_encryption_key(key).await?.recording_key_choice(is_chosen);
+    ContentCopier { target, ..copier }.create(original, place).await
 }
 
 pub(super) fn is_denial(error: &Error) -> bool {
