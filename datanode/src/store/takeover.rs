@@ -32,7 +32,7 @@ pub(crate) struct TakeoverOffer {
     pub(crate) intact: bool,
     /// The replica was synced, and verifies at least up to its older sync mark.
     pub(crate) reaches_sync_mark: bool,
-    /// The sync marks prove that the length includes the last sync.
+    /// The length includes the last sync that the marks record. Only leaders before 0.5.0 use this.
     pub(crate) has_all_syncs: bool,
 }
 

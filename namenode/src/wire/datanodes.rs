@@ -207,7 +207,6 @@ pub(crate) struct RecoveryOffer {
     pub(crate) length: ByteSize,
     pub(crate) intact: bool,
     pub(crate) reaches_sync_mark: bool,
-    pub(crate) has_all_syncs: bool,
 }
 
 pub(crate) fn task_outcome(wire: v1::TaskResult) -> Result<TaskOutcome, WireError> {
@@ -247,8 +246,8 @@ pub(crate) fn task_outcome(wire: v1::TaskResult) -> Result<TaskOutcome, WireErro
             replica: replica(&offer.storage, offer.block, offer.generation, "OfferReplica")?,
             offered: match (error, wire.offered) {
                 (Some(error), _) => Err(error),
-                (None, Some(v1::Offered { length, intact, reaches_sync_mark, has_all_syncs })) => {
-                    Ok(RecoveryOffer { length: ByteSize::new(length), intact, reaches_sync_mark, has_all_syncs })
+                (None, Some(v1::Offered { length, intact, reaches_sync_mark, .. })) => {
+                    Ok(RecoveryOffer { length: ByteSize::new(length), intact, reaches_sync_mark })
                 }
                 (None, None) => return Err(invalid_field("TaskResult.offered", "is missing")),
             },

@@ -17,8 +17,6 @@ pub struct ReplicaOffer {
     /// Whether the replica reaches its older sync mark. It then has every acknowledged sync, unless the last one is
     /// corrupt.
     pub reaches_sync_mark: bool,
-    /// Whether the replica reaches its latest sync mark, and so has every acknowledged sync.
-    pub has_all_syncs: bool,
 }
 
 /// The constraints on the recovered length.
@@ -68,13 +66,11 @@ pub fn ending(offers: &[ReplicaOffer], bounds: RecoveryBounds) -> Option<Recover
 /// Chooses the length and survivors of a write journal. Every replica has synced every acknowledged record, so one
 /// undamaged replica is enough. Returns `None` if there is none, unless the loss is accepted.
 ///
-/// A restarted replica with all syncs counts as intact. Otherwise a record that was never acknowledged would cost that replica.
+/// A restarted replica never shortens the journal, whatever its sync marks say: a disk that was rolled back has its old marks too.
 pub fn journal_ending(offers: &[ReplicaOffer], bounds: RecoveryBounds, accepts_loss: bool) -> Option<RecoveryDecision> {
     let is_complete =
         |offer: &ReplicaOffer| (offer.intact || offer.reaches_sync_mark) && offer.length <= bounds.block_size;
-    let offers: Vec<ReplicaOffer> =
-        offers.iter().map(|offer| ReplicaOffer { intact: offer.intact || offer.has_all_syncs, ..*offer }).collect();
-    ending(&offers, bounds).filter(|_| accepts_loss || offers.iter().any(is_complete))
+    ending(offers, bounds).filter(|_| accepts_loss || offers.iter().any(is_complete))
 }
 
 #[cfg(test)]
@@ -89,7 +85,6 @@ mod tests {
             length: ByteSize::new(length),
             intact,
             reaches_sync_mark: false,
-            has_all_syncs: false,
         }
     }
 
@@ -144,15 +139,12 @@ mod tests {
     }
 
     #[test]
-    fn journal_keeps_a_restarted_replica_with_all_syncs() {
-        let survivors = |restarted: ReplicaOffer| {
-            let decision =
-                journal_ending(&[restarted, offer(2, 9, true)], bounds(0), false).expect("recovery has a result");
-            (decision.length.get(), decision.survivors.len())
-        };
-        let restarted = ReplicaOffer { reaches_sync_mark: true, ..offer(1, 7, false) };
-        assert_eq!(survivors(ReplicaOffer { has_all_syncs: true, ..restarted }), (7, 2));
-        assert_eq!(survivors(restarted), (9, 1), "the last sync of the restarted replica may be corrupt");
+    fn rolled_back_replica_does_not_shorten_a_journal() {
+        let restarted = |storage, length| ReplicaOffer { reaches_sync_mark: true, ..offer(storage, length, false) };
+        for other in [offer(2, 9, true), restarted(2, 9)] {
+            let decision = journal_ending(&[restarted(1, 7), other], bounds(0), false).expect("recovery has a result");
+            assert_eq!((decision.length.get(), decision.survivors), (9, vec![other.storage]));
+        }
     }
 
     proptest! {

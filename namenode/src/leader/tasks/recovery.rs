@@ -355,10 +355,10 @@ impl RecoveryAttempt {
         }
         match (outcome, &mut self.phase) {
             (Ok(StepOutcome::Offered(offer)), RecoveryPhase::Offering(offers)) => {
-                let RecoveryOffer { length, intact, reaches_sync_mark, has_all_syncs } = offer;
+                let RecoveryOffer { length, intact, reaches_sync_mark } = offer;
                 let intact = intact && !self.uses_former;
                 debug!(%block, %storage, %length, intact, "replica offered for recovery");
-                offers.push(ReplicaOffer { storage, length, intact, reaches_sync_mark, has_all_syncs });
+                offers.push(ReplicaOffer { storage, length, intact, reaches_sync_mark });
             }
             (Ok(StepOutcome::Ended(length, tail)), RecoveryPhase::Finalizing(decision, finalized_replicas))
                 if length == decision.length && tail.is_some() == self.journal.is_some() =>
@@ -425,12 +425,7 @@ mod tests {
         let replica =
             |id, generation| ReportedReplica { storage: storage(id), block, generation: GenStamp::new(generation) };
         let offer = || {
-            Ok(StepOutcome::Offered(RecoveryOffer {
-                length: ByteSize::new(7),
-                intact: true,
-                reaches_sync_mark: false,
-                has_all_syncs: false,
-            }))
+            Ok(StepOutcome::Offered(RecoveryOffer { length: ByteSize::new(7), intact: true, reaches_sync_mark: false }))
         };
         assert!(!attempt.record_result(&replica(1, 4), offer()), "a stale generation must be ignored");
         assert!(!attempt.record_result(&replica(3, 5), offer()), "an unknown storage must be ignored");
@@ -444,13 +439,7 @@ mod tests {
         let RecoveryPhase::Offering(offers) = &attempt.phase else { panic!("{:?}", attempt.phase) };
         assert_eq!(
             offers,
-            &[ReplicaOffer {
-                storage: storage(1),
-                length: ByteSize::new(7),
-                intact: true,
-                reaches_sync_mark: false,
-                has_all_syncs: false
-            }]
+            &[ReplicaOffer { storage: storage(1), length: ByteSize::new(7), intact: true, reaches_sync_mark: false }]
         );
         assert!(attempt.awaiting_reply.is_empty());
 
