@@ -47,6 +47,7 @@ impl Assessment {
                 let others = [
                     Cause::StuckStripes,
                     Cause::StuckDisk,
+                    Cause::TooFewDatanodes,
                     Cause::FlappingDatanode,
                     Cause::DamagedReplicas,
                     Cause::Restored,
