@@ -202,7 +202,13 @@ class KeyTrial:
         if not self.snapshots:
             return self.snapshot()
         name = self.dice.choice(sorted(self.snapshots))
-        self.require("the restore", lambda: self.run("fs", "snapshot", "restore", "--yes", "--skip-unreadable", self.root, name))
+        command = ("fs", "snapshot", "restore", "--yes", "--skip-unreadable", self.root, name)
+        try:
+            self.run(*command)
+        except Refused as refusal:
+            if "is destroyed" not in str(refusal) or not self.unset_destroyed_keys():
+                raise Violation(Check.SURVIVAL, f"the restore has no way forward: {refusal}") from refusal
+            self.require("the restore", lambda: self.run(*command))
         self.adopt(self.snapshots[name])
 
     def adopt(self, restored: Files) -> None:
@@ -235,9 +241,16 @@ class KeyTrial:
         for path in [path for path, file in self.files.items() if file.key in self.destroyed]:
             self.run("fs", "rm", "--skip-trash", self.root + path)
             del self.files[path]
-        for directory in self.directories:
-            if self.observer.info(self.root + directory)["encryption_key"] in self.destroyed:
-                self.run("admin", "policy", "unset", "key", f"--path={self.root}{directory}")
+        self.unset_destroyed_keys()
+
+    def unset_destroyed_keys(self) -> bool:
+        """Lets the directories that set a destroyed key accept files again. Returns whether there were any."""
+        entries = self.observer.find(self.root, withdirs=True, detail=True)
+        directories = [path for path, info in entries.items() if info["type"] == "directory"]
+        blocked = [path for path in sorted(directories) if self.observer.info(path)["encryption_key"] in self.destroyed]
+        for path in blocked:
+            self.run("admin", "policy", "unset", "key", f"--path={path}")
+        return bool(blocked)
 
     def key_mapping(self, is_reversed: bool) -> list[str]:
         pairs = [(key, str(self.standby_name(key))) for key in self.wrapped if self.standby_name(key) != key]
