@@ -32,7 +32,7 @@ async fn fsck_reports_under_replicated_blocks() -> Result<()> {
     let expected_summary = json!({
         "healthy": true, "files": 2, "directories": 3, "blocks": BLOCKS, "bytes": (BLOCKS << 20) + 10,
         "broken": 0, "degraded": 0, "missing": 0, "under_replicated": 0, "corrupt_replicas": 0, "unverified_replicas": 0,
-        "files_without_usable_key": 0, "plaintext_files": 0,
+        "files_without_usable_key": 0, "plaintext_files": 0, "key_versions": {},
     });
     assert_eq!((code, findings, &summary), (Some(0), vec![], &expected_summary));
     let (_, blocks, summary) = fsck(&cluster, &["--blocks", "/a/b"])?;
