@@ -22,8 +22,18 @@ pub(super) fn faults(random: &mut Random, plan: &Plan, focus: Focus) -> Vec<Faul
         let (at, kind) = (random.within(0..=plan.duration), FaultKind::Operator(Procedure::Finalize));
         faults.push(Fault { at, trigger: trigger(random), kind, target: Target::Leader, lasts: 0 });
     }
+    if plan.files().iter().any(|file| file.workload.has_stream()) && random.one_in(3) {
+        faults.extend(late_damage(random, plan));
+    }
     faults.sort_by_key(|fault| fault.at);
     faults
+}
+
+/// Damages a disk when the streams have become idle. A busy stream soon ends its block, which is then repaired like any other.
+fn late_damage(random: &mut Random, plan: &Plan) -> [Fault; 3] {
+    let (kind, target) = (FaultKind::DamagedDisk, Target::Datanode(random.below(plan.cluster.datanodes)));
+    // Each fault spares half of the files.
+    [0, 100, 200].map(|delay| Fault { at: plan.duration + delay, trigger: None, kind, target, lasts: 0 })
 }
 
 fn server(random: &mut Random, plan: &Plan) -> Target {
