@@ -357,8 +357,9 @@ async fn short_task(node: &NodeContext, queued_task: QueuedTask, active_keys: &R
     let outcome = match (&key, &mut task.kind) {
         (&TaskKey::Offer(storage, block, generation), _) => {
             let offer = on_volume(node, storage, move |volume| volume.offer(block, generation)).await;
-            offer.map(|TakeoverOffer { length, intact, reaches_sync_mark, has_all_syncs }| {
-                result.offered = Some(v1::Offered { length: length.get(), intact, reaches_sync_mark, has_all_syncs });
+            offer.map(|TakeoverOffer { length, intact, reaches_sync_mark }| {
+                result.offered =
+                    Some(v1::Offered { length: length.get(), intact, reaches_sync_mark, has_all_syncs: false });
             })
         }
         (&TaskKey::End(storage, block, generation, length), Some(v1::task::Kind::End(end))) => {

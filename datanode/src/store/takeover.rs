@@ -32,8 +32,6 @@ pub(crate) struct TakeoverOffer {
     pub(crate) intact: bool,
     /// The replica was synced, and verifies at least up to its older sync mark.
     pub(crate) reaches_sync_mark: bool,
-    /// The length includes the last sync that the marks record. Only leaders before 0.5.0 use this.
-    pub(crate) has_all_syncs: bool,
 }
 
 impl Volume {
@@ -66,12 +64,8 @@ impl Volume {
             let length = verified_length(&file, layout, block, 0, extent)?;
             let marks = read_sync_marks(&file)?;
             let reaches_sync_mark = marks.latest.length > 0 && length >= marks.previous.length;
-            // Marks without a digest that end at a chunk boundary may be outdated: a later sync at a boundary does not
-            // rewrite them.
-            let is_current = marks.digest.is_some() || marks.latest.partial.is_some();
-            let has_all_syncs = reaches_sync_mark && is_current && length >= marks.latest.length;
             let intact = intact && length == extent.length;
-            Ok(TakeoverOffer { length: ByteSize::new(length), intact, reaches_sync_mark, has_all_syncs })
+            Ok(TakeoverOffer { length: ByteSize::new(length), intact, reaches_sync_mark })
         })
     }
 

@@ -245,6 +245,23 @@ async fn recovery_waits_for_the_only_intact_replica() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn lone_restarted_replica_is_replayed_once_the_loss_is_accepted() -> Result<()> {
+    let mut cluster = TestCluster::start(options()).await?;
+    let mut file = JournaledFile::create(&cluster.client().await?, "file").await?;
+    file.advance_to(JournalStep::Synced).await?;
+    NODES[1..].iter().try_for_each(|name| cluster.kill(name))?;
+    cluster.spawn("dn1")?;
+    file.journal.hand_over().await?;
+    until("doctor reports the journal", async || {
+        Ok(String::from_utf8(cluster.ashlar_raw(&["admin", "doctor"]).stdout)?.contains("--accept-loss"))
+    })
+    .await?;
+    cluster.ashlar(&["fs", "recover", "--accept-loss", "/file"])?;
+    file.check(&cluster)?;
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn loss_can_be_accepted_in_safe_mode() -> Result<()> {
     let mut cluster = TestCluster::start(ClusterOptions { datanodes: 1, ..options() }).await?;
     let mut file = JournaledFile::create(&cluster.client().await?, "file").await?;

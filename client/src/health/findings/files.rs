@@ -130,7 +130,7 @@ fn stuck_journal(file: &StuckFile, path: &str, dead_nodes: &[String]) -> HealthF
     let dead =
         if dead_nodes.is_empty() { String::new() } else { format!("; datanodes {} are dead", dead_nodes.join(", ")) };
     let description = format!(
-        "{path} has been in recovery for {}: no responding datanode has a complete replica of its write journal{dead}",
+        "{path} has been in recovery for {}: no responding datanode is known to have a complete replica of its write journal{dead}",
         seconds(file.since)
     );
     let mut remedy = "bring the missing datanodes back".to_owned();

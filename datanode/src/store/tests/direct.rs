@@ -89,5 +89,5 @@ fn full_disk_fails_a_direct_write_and_keeps_earlier_ones() {
     assert_eq!(error.code(), types::Code::NoSpace);
     let offered = volume.offer(block(), GenStamp::new(2)).expect("offers");
     let length = ByteSize::new(MIN_LENGTH as u64);
-    assert_eq!(offered, TakeoverOffer { length, intact: true, reaches_sync_mark: false, has_all_syncs: false });
+    assert_eq!(offered, TakeoverOffer { length, intact: true, reaches_sync_mark: false });
 }

@@ -146,26 +146,27 @@ fn synced_bytes_survive_a_power_cut_after_pipeline_recovery() {
 }
 
 #[test]
-fn restarted_replica_has_all_syncs_unless_the_last_is_damaged() {
+fn restarted_replica_offers_all_syncs_unless_the_last_is_damaged() {
     for (syncs, is_damaged) in HISTORIES.into_iter().flat_map(|syncs| [(syncs, false), (syncs, true)]) {
         let fixture = synced_replica(SYNCED, syncs);
         if is_damaged {
             flip_byte(&fixture.writing_path(1), ReplicaLayout::new(MAX).data(SYNCED as u64 - 1));
         }
         let offered = fixture.restart().volume.offer(block(), GenStamp::new(2)).expect("offers");
-        assert_eq!((offered.intact, offered.has_all_syncs), (false, !is_damaged), "after {syncs} syncs");
+        let has_all_syncs = offered.length.get() >= SYNCED as u64;
+        assert_eq!((offered.intact, has_all_syncs), (false, !is_damaged), "after {syncs} syncs");
     }
 }
 
 #[test]
-fn outdated_marks_do_not_vouch_for_all_syncs() {
+fn damage_behind_outdated_marks_shortens_the_offer() {
     let fixture = synced_replica(100, 1);
     for (from, to) in [(100, CHUNK), (CHUNK, 2 * CHUNK)] {
         fixture.append(1, extension(from, to, Flags::SYNC)).expect("syncs");
     }
     flip_byte(&fixture.writing_path(1), ReplicaLayout::new(MAX).data(2 * CHUNK as u64 - 1));
     let offered = fixture.restart().volume.offer(block(), GenStamp::new(2)).expect("offers");
-    assert_eq!((offered.length.get(), offered.has_all_syncs), (CHUNK as u64, false));
+    assert_eq!((offered.length.get(), offered.intact), (CHUNK as u64, false));
 }
 
 #[test]

@@ -9,11 +9,12 @@
 //! 2. The wait for an unresponsive datanode is limited, with two exceptions: no responding datanode has all the bytes
 //!    that were visible to readers, or no replica survives and a silent datanode may still have one.
 //! 3. The recovery of a write journal waits for a replica that has all syncs. It also runs in safe mode, because the
-//!    file is unreadable until it completes.
+//!    file is unreadable until it completes. A single restarted replica is not enough while another may return: its
+//!    disk may have been rolled back, and no length in the namespace would show that.
 //! 4. Former replicas decide the length only if each listed replica is dead or lacks visible bytes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use namespace::Error;
 use namespace::command::{BeginRecovery, BlockDone, Command, CommitRecovery, ReplayJournal, Reply};
@@ -212,7 +213,8 @@ impl Recovery {
         let mut commits = Vec::new();
         let mut restarts = Vec::new();
         for (block, attempt) in &mut self.attempts {
-            match attempt.advance(ctx, *block) {
+            let age = self.first_seen.get(block).map_or(Duration::ZERO, Instant::elapsed);
+            match attempt.advance(ctx, *block, age) {
                 RecoveryAction::Wait => {}
                 RecoveryAction::Commit(recovered) => commits.push(recovered),
                 RecoveryAction::Restart => restarts.push(*block),
@@ -245,8 +247,9 @@ impl Recovery {
 }
 
 impl RecoveryAttempt {
-    /// Moves to the next phase once all replicas have replied or the current phase has timed out.
-    fn advance(&mut self, ctx: &LeaderContext, block: BlockId) -> RecoveryAction {
+    /// Moves to the next phase once all replicas have replied or the current phase has timed out. `age` counts
+    /// from the first attempt of this leader.
+    fn advance(&mut self, ctx: &LeaderContext, block: BlockId, age: Duration) -> RecoveryAction {
         let timed_out = self.phase_started_at.elapsed() >= ctx.settings.sessions.recovery_patience;
         if !self.awaiting_reply.is_empty() && !timed_out {
             return RecoveryAction::Wait;
@@ -254,6 +257,11 @@ impl RecoveryAttempt {
         let generation = self.generation;
         let commit = |length, replicas| RecoveryAction::Commit(BlockDone { block, generation, length, replicas });
         match &self.phase {
+            RecoveryPhase::Offering(offers) if self.needs_second_offer(ctx, offers, age) => {
+                warn!(%block, ?offers, "only a restarted replica of a journal responds; recovery is waiting for another");
+                self.fail();
+                RecoveryAction::Wait
+            }
             RecoveryPhase::Offering(offers) => match self.decide(offers) {
                 // A datanode that is silent but not dead may have the data that the others lack.
                 Some(RecoveryDecision { survivors, .. })
@@ -294,6 +302,20 @@ impl RecoveryAttempt {
             RecoveryPhase::Failed if timed_out => RecoveryAction::Restart,
             RecoveryPhase::Failed => RecoveryAction::Wait,
         }
+    }
+
+    /// Returns whether the only offer for a journal may lack records that another volume still has.
+    fn needs_second_offer(&self, ctx: &LeaderContext, offers: &[ReplicaOffer], age: Duration) -> bool {
+        let [only] = offers else { return false };
+        if only.intact || self.journal.is_none_or(|journal| journal.accepts_loss) {
+            return false;
+        }
+        // An error can be a single failed read. If it persists, that replica is the lost one.
+        let may_offer = |storage| self.awaiting_reply.contains(storage) || age < ctx.settings.datanodes.dead_after;
+        // A volume that has failed or been removed is not a member.
+        let facts = ctx.datanodes.health_facts();
+        let mut others = self.replicas.iter().map(|other| &other.storage).filter(|&other| *other != only.storage);
+        others.any(|other| facts.members.contains_key(other) && may_offer(other))
     }
 
     fn decide(&self, offers: &[ReplicaOffer]) -> Option<RecoveryDecision> {
