@@ -212,7 +212,7 @@ class KeyTrial:
         self.adopt(self.snapshots[name])
 
     def adopt(self, restored: Files) -> None:
-        """Follows a restore. A file keeps its present key, returns with its old one, or gets that of its directory."""
+        """Follows a restore. A file keeps its present key, returns with its old one, or gets one from a directory above it."""
         directories = self.observer.find(self.root, withdirs=True, detail=True)
         nested = [path.removeprefix(self.root) for path, info in directories.items() if info["type"] == "directory" and path.count("/") == 4]
         self.directories[-1] = nested[0]
@@ -225,7 +225,8 @@ class KeyTrial:
         for path, key in actual.items():
             content = (restored.get(path) or self.files.get(path) or File(b"", None)).content
             known = {file.key for file in earlier if file.content == content}
-            if key not in known and (key != self.key_at(path) or None not in known and not self.is_required(path)):
+            is_inherited = None in known and key == self.key_at(path)
+            if key not in known and not is_inherited and not self.is_required(key, path):
                 raise Violation(Check.ERASURE, f"{path} is restored under {key}, and had {known}")
             files[path] = File(content, key, None)
         self.files = files
@@ -233,8 +234,9 @@ class KeyTrial:
     def has_lost_key(self, content: bytes, files: list[File]) -> bool:
         return any(file.content == content and file.key in self.destroyed for file in files)
 
-    def is_required(self, path: str) -> bool:
-        return "required_key" in self.run("admin", "policy", "ls", f"--path={self.root}{path.rpartition('/')[0]}")
+    def is_required(self, key: str | None, path: str) -> bool:
+        policies = json.loads(self.run("admin", "policy", "ls", "--json", f"--path={self.root}{path.rpartition('/')[0]}"))
+        return any((policy["name"], policy["value"]) == ("required_key", key) for policy in policies)
 
     def remove_erased_files(self) -> None:
         """Does what the manual asks for after a destruction."""
