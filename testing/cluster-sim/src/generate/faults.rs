@@ -22,11 +22,20 @@ pub(super) fn faults(random: &mut Random, plan: &Plan, focus: Focus) -> Vec<Faul
         let (at, kind) = (random.within(0..=plan.duration), FaultKind::Operator(Procedure::Finalize));
         faults.push(Fault { at, trigger: trigger(random), kind, target: Target::Leader, lasts: 0 });
     }
-    if plan.files().iter().any(|file| file.workload.has_stream()) && random.one_in(3) {
+    let has_streams = plan.files().iter().any(|file| file.workload.has_stream());
+    if has_streams && random.one_in(3) {
         faults.extend(late_damage(random, plan));
+    }
+    // Below the highest level, the synced bytes of a stream can depend on one disk, because left-out replicas are deleted at once.
+    if has_streams && !plan.cluster.is_highest_level() {
+        faults.retain(|fault| !destroys_data(fault.kind));
     }
     faults.sort_by_key(|fault| fault.at);
     faults
+}
+
+const fn destroys_data(kind: FaultKind) -> bool {
+    matches!(kind, FaultKind::DamagedDisk | FaultKind::LostDisk | FaultKind::RolledBackDisk)
 }
 
 /// Damages a disk when the streams have become idle. A busy stream soon ends its block, which is then repaired like any other.
@@ -190,7 +199,7 @@ fn overlapping_faults(random: &mut Random, plan: &Plan, focus: Focus) -> Vec<Fau
     let fault = |_| {
         let (kind, trigger) = (random.choose(&kinds), trigger(random));
         let target = match (kind, trigger) {
-            (FaultKind::DamagedDisk | FaultKind::LostDisk | FaultKind::RolledBackDisk, _) => Target::Datanode(victim),
+            _ if destroys_data(kind) => Target::Datanode(victim),
             (_, Some(Trigger::Event(_))) if random.one_in(2) => Target::Source,
             _ => random.choose(&targets),
         };
