@@ -55,6 +55,9 @@ pub(crate) struct MirrorArgs {
     /// Also copy the users, groups and revocations, so that people have the same rights after a failover
     #[arg(long)]
     accounts: bool,
+    /// Also copy the notification rules of buckets, which begin to send at the failover
+    #[arg(long)]
+    notifications: bool,
     /// Give files and directories the storage classes of their originals
     #[arg(long)]
     classes: bool,
@@ -163,6 +166,7 @@ pub(crate) async fn run(args: MirrorArgs) -> Result<(), CliError> {
     options.every = args.every;
     options.force = args.force;
     options.accounts = args.accounts;
+    options.notifications = args.notifications;
     options.classes = args.classes;
     options.keep_quotas = args.keep_quotas;
     options.bandwidth = args.bandwidth;

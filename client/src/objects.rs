@@ -9,6 +9,7 @@ mod attribute;
 mod buckets;
 mod condition;
 mod copy;
+mod delivery;
 mod encryption;
 #[doc(hidden)]
 pub mod fuzzing;
@@ -47,6 +48,7 @@ pub use buckets::{Bucket, BucketSetting};
 pub use condition::Condition;
 pub use encryption::{CUSTOMER_KEY_MARK, customer_key_attributes};
 pub use listing::{ClassifiedKeyPage, KeyItem, KeyPage, ListKeys};
+pub(crate) use notifications::DELIVERY_LEVEL;
 pub use properties::{Algorithm, Checksum, Properties};
 pub use reader::ObjectReader;
 pub use sparse::SparseObjectWriter;

@@ -18,6 +18,7 @@ mod key_aliases;
 mod keys;
 mod lock;
 pub(crate) mod mirror;
+mod notifications;
 mod paths;
 mod plan;
 pub(crate) mod progress;

@@ -16,7 +16,7 @@ use crate::model::{
     View, ViewError, codec, key,
 };
 use crate::rules::transaction::Transaction;
-use crate::rules::{account_counters, feeds, inode_numbers, locks, replica_index};
+use crate::rules::{account_counters, events, feeds, inode_numbers, locks, replica_index};
 
 /// An upper bound for the number of ids of one kind that a cluster uses between a backup and its loss.
 pub const SKIPPED: u64 = 1_000_000_000_000;
@@ -128,6 +128,7 @@ fn restart_feeds(view: &dyn View, now: Timestamp) -> Result<Vec<RowWrite>, ViewE
         txn.put(key::feed(directory), &FeedRow { first: next, next, bytes: 0, ..feed });
         feeds::subscriptions::pass_deleted(&mut txn, directory, &feed)?;
     }
+    events::open_files::unmark_all_closed(&mut txn)?;
     // The feed of a deleted bucket ends with its subscriptions, which changes the count.
     txn.rows.put(key::SYSTEM.to_vec(), codec::encode(&txn.system));
     Ok(txn.rows.into_writes())

@@ -12,6 +12,7 @@ mod feeds;
 mod legacy;
 mod local;
 mod locks;
+mod notifications;
 mod secret;
 mod versions;
 

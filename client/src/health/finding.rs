@@ -151,6 +151,8 @@ pub enum Cause {
     ExpiringTrash,
     /// The restore of a snapshot has stopped before its end.
     InterruptedRestore,
+    /// Records that a target has refused wait in its directory for them.
+    RefusedNotifications,
 }
 
 impl Cause {
@@ -218,6 +220,7 @@ impl Cause {
             Self::FailedNotifications => "failed notifications",
             Self::LateNotifications => "late notifications",
             Self::LostNotifications => "lost notifications",
+            Self::RefusedNotifications => "refused notifications",
             Self::DamagedState => "damaged state",
             Self::StalledLog => "stalled log",
             Self::RolledBack => "rolled back",

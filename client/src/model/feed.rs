@@ -61,7 +61,9 @@ pub struct FeedEvent {
     pub length: ByteSize,
     pub mtime: Timestamp,
     pub replication: u8,
-    /// Whether a writer holds the lease. [`EventKind::Written`] follows when it closes the file.
+    /// Whether a writer has not finished the file. [`EventKind::Written`] without this flag follows when the last one closes it.
+    ///
+    /// Below cluster level 5, only the holder of a lease counts as such a writer.
     pub is_writing: bool,
     /// Whether this is a directory whose entries have no events of their own. After [`EventKind::Created`], list it.
     pub is_tree: bool,

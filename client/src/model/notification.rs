@@ -6,7 +6,7 @@ use std::time::Duration;
 use proto::v1;
 use serde::{Serialize, Serializer};
 use types::feed::FeedCursor;
-use types::notification::ObjectEventType;
+use types::notification::{DeliveryHold, DeliveryPosition, DeliveryState, ObjectEventType};
 use types::{ByteSize, SubscriptionId, Timestamp, VersionId, count};
 
 use crate::model::error::{Fault, protocol_fault};
@@ -51,6 +51,14 @@ pub struct SubscriptionStatus {
     /// The time of that failure.
     #[serde(serialize_with = "rfc3339")]
     pub last_error_time: Option<Timestamp>,
+    /// The reason why no gateway serves the subscription, if that is intended.
+    #[serde(serialize_with = "hold_name")]
+    pub hold: Option<DeliveryHold>,
+    /// The number of its records that wait in the target's directory for refused records.
+    pub refused: u64,
+    /// What the last gateway has recorded. It is `None` until one of cluster level 5 has claimed the subscription.
+    #[serde(skip)]
+    pub state: Option<DeliveryState>,
 }
 
 impl SubscriptionStatus {
@@ -66,6 +74,7 @@ impl SubscriptionStatus {
     pub fn backlog(&self) -> String {
         let lag = humantime::format_duration(Duration::from_secs(self.lag_ms / 1000));
         match self.pending {
+            0 if self.hold == Some(DeliveryHold::Standby) => "dormant until the failover".to_owned(),
             0 => "up to date".to_owned(),
             pending => format!("{} and {lag} behind", count(pending, "change", "changes")),
         }
@@ -83,12 +92,20 @@ impl SubscriptionStatus {
             is_failing: wire.is_failing,
             last_error: wire.last_error,
             last_error_time: wire.last_error_time.map(Timestamp::from_nanos),
+            hold: DeliveryHold::ALL.iter().copied().find(|hold| hold.name() == wire.hold),
+            refused: wire.refused,
+            state: wire.state.map(Into::into),
         }
     }
 }
 
 fn as_text<S: Serializer>(value: &impl fmt::Display, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_str(value)
+}
+
+#[expect(clippy::ref_option, clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference to the field")]
+fn hold_name<S: Serializer>(hold: &Option<DeliveryHold>, serializer: S) -> Result<S::Ok, S::Error> {
+    hold.map(DeliveryHold::name).serialize(serializer)
 }
 
 /// The state of a sender at the position that it records.
@@ -108,6 +125,10 @@ pub enum DeliveryProgress {
 pub struct Notification {
     /// The position in the bucket's feed. The removal and the creation of a rename share it.
     pub sequence: u64,
+    /// The position before this notification.
+    pub position: DeliveryPosition,
+    /// The order among all changes under the bucket's name, also across a failover. The notifications of one event share it.
+    pub sequencer: u64,
     /// The time of the change.
     pub time: Timestamp,
     /// The type of the change.
@@ -124,8 +145,10 @@ pub struct Notification {
     pub etag: Option<String>,
     /// The version or the delete marker, in a bucket with versioning.
     pub version: Option<VersionId>,
-    /// Whether the key is a directory whose entries have no notifications of their own.
+    /// Whether it stands for all keys that begin with `key`, which have no notifications of their own.
     pub is_tree: bool,
+    /// Whether the writer of the object was lost before it had finished.
+    pub is_incomplete: bool,
 }
 
 impl Notification {
@@ -133,6 +156,8 @@ impl Notification {
         let event = ObjectEventType::ALL.iter().find(|event| event.name() == wire.event);
         Ok(Self {
             sequence: wire.sequence,
+            position: wire.position.map_or_else(|| DeliveryPosition::before(wire.sequence), Into::into),
+            sequencer: wire.sequencer.unwrap_or(wire.sequence),
             time: Timestamp::from_nanos(wire.time),
             event: *event.ok_or_else(|| protocol_fault("a notification has an unknown type"))?,
             rule: wire.rule,
@@ -142,6 +167,7 @@ impl Notification {
             etag: wire.etag,
             version: wire.version.map(VersionId::new),
             is_tree: wire.is_tree,
+            is_incomplete: wire.is_incomplete,
         })
     }
 }
@@ -152,8 +178,10 @@ impl Notification {
 pub struct NotificationPage {
     /// The notifications in their order. There may be none although more follow.
     pub notifications: Vec<Notification>,
-    /// The position after the page.
+    /// The first event that the page does not have completely.
     pub cursor: FeedCursor,
+    /// The position after the page.
+    pub end: DeliveryPosition,
     /// The uid of the bucket's owner.
     pub owner: u32,
     /// Whether the page reaches the newest change.
@@ -163,9 +191,11 @@ pub struct NotificationPage {
 impl NotificationPage {
     pub(crate) fn from_wire(wire: v1::NotificationPage) -> Result<Self, Fault> {
         let cursor = wire.cursor.and_then(|cursor| cursor.try_into().ok());
+        let cursor: FeedCursor = cursor.ok_or_else(|| protocol_fault("a page of notifications has no valid cursor"))?;
         Ok(Self {
             notifications: wire.notifications.into_iter().map(Notification::from_wire).collect::<Result<_, _>>()?,
-            cursor: cursor.ok_or_else(|| protocol_fault("a page of notifications has no valid cursor"))?,
+            cursor,
+            end: wire.end.map_or_else(|| DeliveryPosition::before(cursor.next), Into::into),
             owner: wire.owner,
             is_last: wire.is_last,
         })

@@ -22,6 +22,14 @@ pub(super) fn ignore_denied<T>(result: Result<Option<T>, Error>) -> Result<Optio
     }
 }
 
+impl SourceBucket {
+    /// Returns the name of the target's bucket in a directory. Of several, it prefers that of the original.
+    pub(super) fn find_copy<'b>(&self, directory: InodeId, buckets: &'b [Bucket]) -> Option<&'b str> {
+        let copies = || buckets.iter().filter(|copy| copy.attributes.inode == directory).map(|copy| copy.name.as_str());
+        copies().find(|name| *name == self.name).or_else(|| copies().next())
+    }
+}
+
 impl TransferPlan<'_> {
     #[boxed]
     pub(super) async fn map_buckets(&self) -> Result<BucketMap, Error> {
@@ -122,11 +130,7 @@ impl TransferPlan<'_> {
         for bucket in &self.buckets.sources {
             let directory =
                 paths::lookup(self.copier.target, self.base.directory, &bucket.path).await?.attributes.inode;
-            let copies = || {
-                target_buckets.iter().filter(|copy| copy.attributes.inode == directory).map(|copy| copy.name.as_str())
-            };
-            let name = copies().find(|name| *name == bucket.name).or_else(|| copies().next());
-            match self.configure_bucket(bucket, name).await {
+            match self.configure_bucket(bucket, bucket.find_copy(directory, &target_buckets)).await {
                 Ok(has_gained) => has_gained_versioning |= has_gained,
                 Err(error)
                     if matches!(

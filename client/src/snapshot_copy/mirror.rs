@@ -61,6 +61,9 @@ pub struct MirrorOptions {
     pub keep_quotas: bool,
     /// Whether the target gets the users, groups and revocations of the source. It needs both superusers and cluster level 5.
     pub accounts: bool,
+    /// Whether the buckets get the notification rules of their originals, which are dormant until the failover. The target cluster
+    /// must have the targets that they name. It needs cluster level 5.
+    pub notifications: bool,
 }
 
 /// The result of one round of a [`Mirror`].
@@ -310,6 +313,9 @@ impl Mirror {
         delete_snapshots(&self.source, self.source_directory, |snapshot| is_superseded(snapshot, old_original)).await?;
 
         let has_new_buckets = plan.configure_buckets().await?;
+        if options.notifications {
+            plan.copy_notifications().await?;
+        }
         for (from, to) in &self.renamed_keys {
             plan.add_alias(from, to).await?;
         }
@@ -390,6 +396,9 @@ impl Mirror {
         let is_behind = standby.is_none_or(|standby| base.id < standby.since);
         plan.catches_up =
             if plan.has_standbys { is_behind || (start.is_changed && !start.is_interrupted) } else { options.classes };
+        if options.notifications {
+            plan.check_notifications().await?;
+        }
         plan.check().await.map(|()| plan)
     }
 

@@ -5,7 +5,7 @@ use proto::v1::op::Kind as Op;
 use proto::v1::read_history::Selection;
 use proto::v1::read_snapshot::Query;
 use proto::v1::reply::Result as Reply;
-use types::{InodeId, Name, VersionId};
+use types::{Code, InodeId, Name, Timestamp, VersionId};
 
 use super::paths;
 use crate::client::Client;
@@ -16,6 +16,7 @@ use crate::model::object_state::FileVersion;
 use crate::model::place::Place;
 use crate::model::snapshot::Snapshot;
 use crate::model::wire;
+use crate::objects::DELIVERY_LEVEL;
 
 /// The cluster level that has the commands of this module.
 pub(super) const STANDBY_LEVEL: u32 = 4;
@@ -93,6 +94,28 @@ impl Client {
     pub(super) async fn end_standby(&self, directory: InodeId) -> Result<(), Error> {
         let op = v1::SetStandby { place: Some(wire::inode(directory)), ..Default::default() };
         self.send_change(Op::SetStandby(op), "fail over to", directory).await.map(drop)
+    }
+
+    /// Hides this session's changes in a directory from subscriptions. Returns `false` if they will be reported one by one instead.
+    pub(super) async fn begin_transfer(
+        &self,
+        directory: InodeId,
+        source_time: Option<Timestamp>,
+    ) -> Result<bool, Error> {
+        if !self.0.metadata.has_level(DELIVERY_LEVEL).await {
+            return Ok(false);
+        }
+        let op = v1::BeginTransfer { directory: directory.get(), source_time: source_time.map(Timestamp::nanos) };
+        match self.send_change(Op::BeginTransfer(op), "change", directory).await {
+            // The directory belongs to another user, or too many transfers are running.
+            Err(error) if matches!(error.code(), Code::NotPermitted | Code::InvalidArgument) => Ok(false),
+            result => result.map(|_| true),
+        }
+    }
+
+    pub(super) async fn end_transfer(&self, directory: InodeId, is_complete: bool) -> Result<(), Error> {
+        let op = v1::EndTransfer { directory: directory.get(), is_complete };
+        self.send_change(Op::EndTransfer(op), "change", directory).await.map(drop)
     }
 
     pub(super) async fn set_implicit(&self, directory: InodeId, is_implicit: bool) -> Result<(), Error> {

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use types::notification::STAGING_PREFIX;
 use types::{InodeId, Name, SnapshotId};
 
 use super::walk::EntryCursor;
@@ -30,7 +31,7 @@ pub(super) struct StagingDirectory<'a> {
 ///
 /// The id alone is not unique: a tree can contain the directory of a transfer that began at the same id in another cluster.
 pub(super) fn name(transfer: &Snapshot) -> Result<Name, Error> {
-    paths::name(format!(".ashlar-staging-{}-{:x}", transfer.id.get(), transfer.created.nanos()).as_bytes())
+    paths::name(format!("{STAGING_PREFIX}-{}-{:x}", transfer.id.get(), transfer.created.nanos()).as_bytes())
 }
 
 impl<'a> StagingDirectory<'a> {

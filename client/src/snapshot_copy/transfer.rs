@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use nonpoison::Mutex;
 use tokio::sync::Semaphore;
-use types::{InodeId, Name};
+use types::{Code, InodeId, Name};
 
 use super::attributes::make_writable;
 use super::plan::{TransferPlan, TransferPurpose, Treatment};
@@ -50,8 +50,23 @@ enum TransferPass {
 }
 
 impl TransferPlan<'_> {
+    /// Makes the changes. Subscriptions to buckets get their result, and not their steps.
     #[boxed]
     pub(super) async fn apply(&self) -> Result<(), Error> {
+        let (target, directory) = (self.copier.target, self.base.directory);
+        let source_time = self.is_mirror().then_some(self.to.created);
+        let is_announced = target.begin_transfer(directory, source_time).await?;
+        let result = self.apply_steps().await;
+        if !is_announced || result.as_ref().is_err_and(|error| error.code() == Code::TimedOut) {
+            // Another request would only wait as long again. The next transfer or the end of the session reports the result.
+            return result;
+        }
+        let ended = target.end_transfer(directory, result.is_ok()).await;
+        result.and(ended)
+    }
+
+    #[boxed]
+    async fn apply_steps(&self) -> Result<(), Error> {
         let source = self.copier.source;
         let target = self.copier.target;
         let root = self.base.directory;

@@ -3,7 +3,7 @@
 use client::health::{Assessment, Cause, DetailedOverview, Health};
 
 /// The causes whose findings name files, directories or buckets.
-const CAUSES_WITH_PATHS: [Cause; 11] = [
+const CAUSES_WITH_PATHS: [Cause; 12] = [
     Cause::InterruptedRestore,
     Cause::ExpiringTrash,
     Cause::StuckFile,
@@ -15,6 +15,7 @@ const CAUSES_WITH_PATHS: [Cause; 11] = [
     Cause::FailedNotifications,
     Cause::LateNotifications,
     Cause::LostNotifications,
+    Cause::RefusedNotifications,
 ];
 
 /// Returns the health and its reasons for a reader whose rights are unknown.

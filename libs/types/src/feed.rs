@@ -112,10 +112,14 @@ pub enum EventCause {
     /// A move into the trash or out of it.
     #[n(5)]
     Trash,
+    /// The cluster has closed a file whose writer is lost, so the file may be incomplete. From level 5 on.
+    #[n(6)]
+    WriterLost,
 }
 
 impl EventCause {
-    pub const ALL: &[Self] = &[Self::Request, Self::Copy, Self::Multipart, Self::Lifecycle, Self::Ttl, Self::Trash];
+    pub const ALL: &[Self] =
+        &[Self::Request, Self::Copy, Self::Multipart, Self::Lifecycle, Self::Ttl, Self::Trash, Self::WriterLost];
 
     pub const fn name(self) -> &'static str {
         match self {
@@ -125,6 +129,7 @@ impl EventCause {
             Self::Lifecycle => "lifecycle",
             Self::Ttl => "ttl",
             Self::Trash => "trash",
+            Self::WriterLost => "writer_lost",
         }
     }
 }

@@ -1,6 +1,13 @@
 //! The rules that select the event notifications of a bucket.
 
+mod delivery;
+
 use minicbor::{Decode, Encode};
+
+pub use self::delivery::{DeliveryHold, DeliveryPosition, DeliveryState, MAX_OWNERS, TargetPolicy};
+
+/// The beginning of the names that restores and mirrors use temporarily. Nothing at or below such a name has notifications.
+pub const STAGING_PREFIX: &str = ".ashlar-staging";
 
 /// The maximum number of rules of a bucket.
 pub const MAX_RULES: usize = 100;
@@ -124,6 +131,14 @@ impl NotificationRule {
 
     pub fn matches(&self, event: ObjectEventType, key: &[u8]) -> bool {
         key.starts_with(self.prefix.as_bytes()) && key.ends_with(self.suffix.as_bytes()) && self.selects(event)
+    }
+
+    /// Returns the prefix that a consumer must list after a change of all keys that begin with `tree`, unless the rule matches
+    /// none of them.
+    pub fn matches_tree<'a>(&'a self, event: ObjectEventType, tree: &'a [u8]) -> Option<&'a [u8]> {
+        let prefix = self.prefix.as_bytes();
+        let (shorter, longer) = if tree.len() < prefix.len() { (tree, prefix) } else { (prefix, tree) };
+        (longer.starts_with(shorter) && self.selects(event)).then_some(longer)
     }
 
     fn selects(&self, event: ObjectEventType) -> bool {

@@ -23,6 +23,7 @@ pub(crate) struct SubscriptionGauges {
     retention: Family<SubscriptionLabels, Gauge>,
     failures: Family<SubscriptionLabels, Gauge>,
     last_error: Family<SubscriptionLabels, Gauge>,
+    refused: Family<SubscriptionLabels, Gauge>,
     with_losses: Gauge,
 }
 
@@ -34,6 +35,7 @@ impl SubscriptionGauges {
         registry.register("subscription_failures", "Failed attempts since the last delivery", self.failures.clone());
         let help = "Time of the last failed attempt, or 0";
         registry.register("subscription_last_error_timestamp_seconds", help, self.last_error.clone());
+        registry.register("subscription_refused_records", "Refused records that await `resend`", self.refused.clone());
         let help = "Subscriptions that have lost notifications, until that is acknowledged";
         registry.register("subscriptions_with_losses", help, self.with_losses.clone());
     }
@@ -41,7 +43,7 @@ impl SubscriptionGauges {
     /// Gives each family a member, because an empty family is not encoded.
     #[cfg(test)]
     pub(super) fn add_example(&self) {
-        self.set(&SubscriptionLabels::default(), [0; 5]);
+        self.set(&SubscriptionLabels::default(), [0; 6]);
     }
 
     pub(crate) fn observe(&self, state: &dyn View, now: Timestamp) -> Result<(), ViewError> {
@@ -51,21 +53,21 @@ impl SubscriptionGauges {
         self.with_losses.set(losses.count() as i64);
         self.families().into_iter().for_each(Family::clear);
         // The backlog of a deleted bucket takes precedence over that of a new one with the same name.
-        for SubscriptionSummary { row, pending, lag, retention_percent, .. } in summaries.into_iter().rev() {
+        for SubscriptionSummary { row, pending, lag, retention_percent, refused, .. } in summaries.into_iter().rev() {
             let last_error = row.last_error.map_or(0, |(time, _)| time.since(Timestamp::EPOCH).as_secs());
-            let values = [pending, lag.as_secs(), retention_percent.into(), row.failures.into(), last_error];
+            let values = [pending, lag.as_secs(), retention_percent.into(), row.failures.into(), last_error, refused];
             self.set(&SubscriptionLabels { bucket: row.bucket, target: row.target }, values);
         }
         Ok(())
     }
 
-    fn set(&self, labels: &SubscriptionLabels, values: [u64; 5]) {
+    fn set(&self, labels: &SubscriptionLabels, values: [u64; 6]) {
         for (family, value) in self.families().into_iter().zip(values) {
             family.get_or_create(labels).set(i64::try_from(value).unwrap_or(i64::MAX));
         }
     }
 
-    const fn families(&self) -> [&Family<SubscriptionLabels, Gauge>; 5] {
-        [&self.pending, &self.lag, &self.retention, &self.failures, &self.last_error]
+    const fn families(&self) -> [&Family<SubscriptionLabels, Gauge>; 6] {
+        [&self.pending, &self.lag, &self.retention, &self.failures, &self.last_error, &self.refused]
     }
 }

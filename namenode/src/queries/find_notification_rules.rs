@@ -3,6 +3,7 @@ use namespace::{QueryError, notification};
 use proto::{WireError, v1};
 
 use super::operation::{QueryHandler, QueryInputs, ReplyResult};
+use crate::wire;
 use crate::wire::fields::label;
 
 /// Returns the notification rules of a bucket.
@@ -25,7 +26,8 @@ impl QueryHandler for FindNotificationRules {
     }
 
     fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
-        let rules = notification::rules(ctx.committed, ctx.caller, &self.bucket)?;
-        Ok(ReplyResult::NotificationRules(v1::NotificationRules { rules: types::notification::encode(&rules) }))
+        let (rules, author) = notification::rules(ctx.committed, ctx.caller, &self.bucket)?;
+        let (rules, author) = (types::notification::encode(&rules), author.map(wire::notifications::author));
+        Ok(ReplyResult::NotificationRules(v1::NotificationRules { rules, author }))
     }
 }

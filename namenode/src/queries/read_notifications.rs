@@ -1,7 +1,8 @@
 use std::time::Duration;
 
+use namespace::QueryError;
 use namespace::audit::AuditedOperation;
-use namespace::{QueryError, notification};
+use namespace::notification::{self, NotificationStart};
 use proto::{WireError, v1};
 use types::SubscriptionId;
 use types::feed::FeedCursor;
@@ -16,6 +17,7 @@ const MAX_NOTIFICATIONS: u32 = 1000;
 pub(crate) struct ReadNotifications {
     id: SubscriptionId,
     cursor: Option<FeedCursor>,
+    start: NotificationStart,
     limit: u32,
     wait: Duration,
 }
@@ -31,9 +33,12 @@ impl TryFrom<v1::ReadNotifications> for ReadNotifications {
     type Error = WireError;
 
     fn try_from(message: v1::ReadNotifications) -> Result<Self, WireError> {
+        let cursor = message.cursor.map(FeedCursor::try_from).transpose()?;
+        let event = NotificationStart::Event(cursor.map_or(0, |cursor| cursor.next));
         Ok(Self {
             id: SubscriptionId::new(message.id),
-            cursor: message.cursor.map(FeedCursor::try_from).transpose()?,
+            cursor,
+            start: wire::notifications::position(message.start)?.map_or(event, NotificationStart::Record),
             limit: message.limit.clamp(1, MAX_NOTIFICATIONS),
             wait: wire::feeds::wait(message.wait_ms),
         })
@@ -46,8 +51,8 @@ impl QueryHandler for ReadNotifications {
     }
 
     fn execute(&self, ctx: &QueryInputs<'_>) -> Result<ReplyResult, QueryError> {
-        let from = self.cursor.map_or(0, |cursor| cursor.next);
-        let events = notification::read_notifications(ctx.committed, ctx.caller, self.id, from, self.limit as usize)?;
+        let (start, limit) = (self.start.clone(), self.limit as usize);
+        let events = notification::read_notifications(ctx.committed, ctx.caller, self.id, start, limit)?;
         Ok(ReplyResult::NotificationPage(wire::notifications::page(events)))
     }
 }

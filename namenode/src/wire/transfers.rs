@@ -1,6 +1,9 @@
 //! Converts the messages of restores and mirrors.
 
-use namespace::command::{Command, ImportVersion, PurgeVersion, ReleaseVersion, SealVersion, SetImplicit, SetStandby};
+use namespace::command::{
+    BeginTransfer, Command, EndTransfer, ImportVersion, PathRef, PurgeVersion, ReleaseVersion, SealVersion,
+    SetImplicit, SetStandby,
+};
 use namespace::query::{HistoryItem, HistoryPage, HistoryState};
 use namespace::version::FileVersion;
 use proto::{WireError, v1};
@@ -13,6 +16,15 @@ use crate::wire::catalog::NameCatalog;
 pub(super) fn set_standby(wire: v1::SetStandby) -> Result<Command, WireError> {
     let v1::SetStandby { is_standby, has_classes, has_own_quota, .. } = wire;
     Ok(SetStandby { place: place(wire.place, "SetStandby.place")?, is_standby, has_classes, has_own_quota }.into())
+}
+
+pub(super) fn begin(wire: v1::BeginTransfer) -> Result<Command, WireError> {
+    let place = PathRef { base: inode(wire.directory, "BeginTransfer.directory")?, path: Vec::new() };
+    Ok(BeginTransfer { place, source_time: wire.source_time.map(Timestamp::from_nanos) }.into())
+}
+
+pub(super) fn end(wire: v1::EndTransfer) -> Result<Command, WireError> {
+    Ok(EndTransfer { directory: inode(wire.directory, "EndTransfer.directory")?, is_complete: wire.is_complete }.into())
 }
 
 pub(super) fn set_implicit(wire: v1::SetImplicit) -> Result<Command, WireError> {

@@ -17,6 +17,7 @@ use crate::model::notification::{SelectionRow, SubscriptionRow, TargetRow};
 use crate::model::rewind::RedatingRow;
 use crate::model::sign_on::{AccountCounters, GroupRow, LoginRow, RevocationRow};
 use crate::model::stripe::StripeRow;
+use crate::model::transfer::{TouchedRow, TransferRow};
 use crate::model::upload::AbortedUploadRow;
 use crate::model::{
     AccessKeyRow, BlockRow, BucketRow, DelegationRow, DirectoryRow, EntryRow, ExtentRow, GarbageRow, HandlesRow,
@@ -166,6 +167,9 @@ pub fn rewrite_row(key: &[u8], value: &[u8]) -> Result<Vec<u8>, ViewError> {
             Some(b't') => rewrite::<TargetRow>,
             Some(b's') => rewrite::<SubscriptionRow>,
             Some(b'n') => rewrite::<SelectionRow>,
+            Some(b'u') => rewrite::<bool>,
+            Some(b'x') => rewrite::<TransferRow>,
+            Some(b'p') => rewrite::<TouchedRow>,
             _ => rewrite::<FeedRow>,
         },
         Some(b'2') => rewrite::<ClassTable>,

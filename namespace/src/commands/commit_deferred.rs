@@ -20,6 +20,7 @@ use crate::model::{
     AncestryCache, AuditedOperation, CachingView, ContentTerms, DelegationRow, Error, HolderRow, NewOpenFile, Outcome,
     PathRef, Principal, QueryError, Reply, RequestEncryption, Rows, UsageChange, View, key,
 };
+use crate::rules::events::LostWriters;
 use crate::rules::request_cipher::RequestCipher;
 use crate::rules::transaction::Transaction;
 use crate::rules::{accounting, delegations, disabled_holders, events, file_keys, key_access, protection, quota};
@@ -196,7 +197,7 @@ impl DeferredChange {
         self.command.apply(&mut step, &coverage.row)?;
         protection::check_writes(&step)?;
         quota::check_all(&step)?;
-        events::record(&mut step, EventCause::Request)?;
+        events::record(&mut step, EventCause::Request, LostWriters::None)?;
         walks.unsettled.extend(step.unsettled.take().unwrap_or_default());
         if moves_tree {
             walks.ancestry.clear();

@@ -29,6 +29,10 @@ pub(super) const fn level_4_if(has_new_fields: bool) -> ClusterLevel {
     if has_new_fields { ClusterLevel::new(4) } else { ClusterLevel::FIRST }
 }
 
+pub(super) const fn level_5_if(has_new_fields: bool) -> ClusterLevel {
+    if has_new_fields { ClusterLevel::new(5) } else { ClusterLevel::FIRST }
+}
+
 /// Generates the enum `Command` from lines `number since level => module::Name`: the number in the log, and the first
 /// cluster level at which the command may be written there. A line also declares the module.
 macro_rules! commands {

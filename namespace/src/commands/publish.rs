@@ -2,6 +2,7 @@ use minicbor::{Decode, Encode};
 use types::{ByteSize, ClusterLevel, InodeId};
 
 use crate::commands::operation::{Operation, level_3_if};
+use crate::model::feed::{COMPLETE_EVENTS, ObjectChange};
 use crate::model::limits::MAX_INLINE;
 use crate::model::{
     AuditSubject, AuditedOperation, BucketRow, EntryRef, Error, FileData, FileLayout, InlineContent, InodeBody,
@@ -153,6 +154,10 @@ fn publish_directory(
     match txn.rows.entry(slot.directory, &slot.name)? {
         Some(row) if row.body == InodeBody::Directory => {
             txn.caller.check_add(&txn.rows, row.inode, || key.show())?;
+            // Putting a folder again is a creation, like putting any other object again.
+            if txn.level() >= COMPLETE_EVENTS && txn.rows.directory(row.inode)?.is_some_and(|folder| !folder.implicit) {
+                txn.record_object_change(|| ObjectChange::Folder(row.inode));
+            }
             bucket::set_implicit(txn, row.inode, false)?;
             Ok((slot, row))
         }

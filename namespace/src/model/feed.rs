@@ -5,9 +5,12 @@ use std::time::Duration;
 use minicbor::{Decode, Encode};
 use types::acl::Acl;
 use types::feed::{EventCause, EventKind};
-use types::{ByteSize, FeedId, InodeId, Timestamp, VersionId};
+use types::{ByteSize, ClusterLevel, FeedId, InodeId, SubscriptionId, Timestamp, VersionId};
 
-use crate::model::inode::InodeKind;
+use crate::model::inode::{InodeKind, InodeRow};
+
+/// The level from which events tell complete files from open ones, and subscriptions keep the state of their delivery.
+pub(crate) const COMPLETE_EVENTS: ClusterLevel = ClusterLevel::new(5);
 
 /// The settings and the extent of a change feed.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -32,6 +35,9 @@ pub struct FeedRow {
     /// Present, and `true`, if the feed exists only for subscriptions. No other reader finds it.
     #[n(7)]
     pub is_private: Option<bool>,
+    /// A number that the stamp of the next event exceeds. From level 5 on.
+    #[n(8)]
+    pub stamp: Option<u64>,
 }
 
 impl FeedRow {
@@ -69,6 +75,69 @@ pub(crate) struct EventRow {
     /// Absent if the event changes both the tree and the objects of a bucket.
     #[n(9)]
     pub(crate) scope: Option<EventScope>,
+    /// The sequencer of its notifications: about the time in microseconds, and greater than all earlier ones. From level 5 on.
+    #[n(10)]
+    pub(crate) stamp: Option<u64>,
+    /// Present if the permissions of a directory with entries have changed. From level 5 on.
+    #[n(11)]
+    pub(crate) rights: Option<Box<RightsChange>>,
+    /// Present if the event stands for existing objects instead of a change. It then has no place. From level 5 on.
+    #[n(12)]
+    pub(crate) replay: Option<Box<ReplayScope>>,
+}
+
+impl EventRow {
+    /// Returns an event without a place.
+    pub(crate) const fn new(
+        (time, actor): (Timestamp, u32),
+        cause: EventCause,
+        kind: EventKind,
+        subject: EventSubject,
+    ) -> Self {
+        Self {
+            time,
+            actor,
+            cause,
+            kind,
+            changed: 0,
+            replaces: false,
+            subject,
+            to: None,
+            from: None,
+            scope: None,
+            stamp: None,
+            rights: None,
+            replay: None,
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub(crate) struct RightsChange {
+    #[n(0)]
+    pub(crate) before: DirectoryRights,
+    #[n(1)]
+    pub(crate) after: DirectoryRights,
+}
+
+impl RightsChange {
+    pub(crate) fn between(before: DirectoryRights, after: DirectoryRights) -> Option<Box<Self>> {
+        (before != after).then(|| Box::new(Self { before, after }))
+    }
+}
+
+/// The objects that one subscription receives again.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub(crate) struct ReplayScope {
+    #[n(0)]
+    pub(crate) subscription: SubscriptionId,
+    /// The beginning of their keys.
+    #[n(1)]
+    #[cbor(with = "minicbor::bytes")]
+    pub(crate) prefix: Vec<u8>,
+    /// Whether each object gets a record, even if the target does not expand trees.
+    #[n(2)]
+    pub(crate) is_expanded: bool,
 }
 
 /// The only view of a bucket in which an event is a change.
@@ -114,7 +183,7 @@ pub struct EventSubject {
     pub mtime: Timestamp,
     #[n(7)]
     pub replication: u8,
-    /// Whether a writer holds the lease.
+    /// Whether a `written` event follows when the last writer ends. Below level 5, only a lease counts.
     #[n(8)]
     pub is_writing: bool,
     /// Whether the inode is a directory with entries.
@@ -162,4 +231,10 @@ pub(crate) struct DirectoryRights {
     pub(crate) mode: u32,
     #[n(3)]
     pub(crate) acl: Option<Box<Acl>>,
+}
+
+impl DirectoryRights {
+    pub(crate) fn of(row: &InodeRow) -> Self {
+        Self { uid: row.uid, gid: row.gid, mode: row.mode, acl: row.acl.clone() }
+    }
 }

@@ -92,6 +92,9 @@
 //! | `!` `t` name | [`TargetRow`](crate::model::notification::TargetRow) |
 //! | `!` `s` subscription | [`SubscriptionRow`](crate::model::notification::SubscriptionRow) |
 //! | `!` `n` subscription | [`SelectionRow`](crate::model::notification::SelectionRow) |
+//! | `!` `u` inode | `true`: an open file that owes a `written` event |
+//! | `!` `x` directory | [`TransferRow`](crate::model::transfer::TransferRow) |
+//! | `!` `p` directory bucket path | [`TouchedRow`](crate::model::transfer::TouchedRow) |
 
 mod decode;
 mod encryption;

@@ -141,5 +141,9 @@ pub(crate) const MAX_SUBSCRIPTIONS_OF_USER: u32 = if cfg!(test) { 4 } else { 100
 pub(crate) const MAX_REPORTED_LINKS: usize = 128;
 /// The maximum number of different restrictions on the path of an event. With more, only the superuser sees it.
 pub(crate) const MAX_RESTRICTIONS: usize = 64;
+/// The maximum number of transfers whose steps are hidden from subscriptions. Each command with events reads them all.
+pub(crate) const MAX_TRANSFERS: u32 = if cfg!(test) { 3 } else { 64 };
+/// The maximum number of touched paths whose results one command reports. Each takes several reads.
+pub(crate) const MAX_REPORTED_PATHS: usize = if cfg!(test) { 3 } else { 512 };
 /// The maximum number of events that one query examines.
 pub(crate) const MAX_EXAMINED_EVENTS: usize = if cfg!(test) { 5 } else { 10_000 };

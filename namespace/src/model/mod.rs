@@ -54,6 +54,7 @@ pub(crate) mod spread;
 pub mod stripe;
 pub(crate) mod system;
 pub mod token_key;
+pub(crate) mod transfer;
 pub(crate) mod trash;
 pub(crate) mod ttl;
 pub(crate) mod upload;

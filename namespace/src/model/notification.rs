@@ -1,7 +1,7 @@
 //! The rows of event notifications (`docs/formats/notifications.md`).
 
 use minicbor::{Decode, Encode};
-use types::notification::NotificationRule;
+use types::notification::{DeliveryPosition, DeliveryState, NotificationRule, TargetPolicy};
 use types::{InodeId, SessionId, SubscriptionId, Timestamp};
 
 use crate::model::feed::FeedRow;
@@ -19,6 +19,9 @@ pub struct TargetRow {
     #[n(2)]
     #[cbor(with = "minicbor::bytes")]
     pub sealed: Vec<u8>,
+    /// Absent rather than the default. From level 5 on.
+    #[n(3)]
+    pub policy: Option<TargetPolicy>,
 }
 
 /// The progress of the delivery from one bucket to one target.
@@ -51,12 +54,53 @@ pub struct SubscriptionRow {
     /// The time and the message of the last failure. It stays after a success.
     #[n(9)]
     pub last_error: Option<(Timestamp, String)>,
+    /// Present once only gateways of level 5 may serve the subscription.
+    #[n(10)]
+    pub detail: Option<DeliveryDetail>,
+    /// Present, and `true`, while rules that a mirror has copied await the failover. From level 5 on.
+    #[n(11)]
+    pub is_dormant: Option<bool>,
 }
 
 impl SubscriptionRow {
     /// Returns the number after the last event that is to be delivered.
     pub(crate) fn end_in(&self, feed: &FeedRow) -> u64 {
-        self.end.unwrap_or(feed.next)
+        if self.is_dormant.is_some() { self.next } else { self.end.unwrap_or(feed.next) }
+    }
+
+    /// Returns the position of the first record that the target has not acknowledged.
+    pub(crate) fn position(&self) -> DeliveryPosition {
+        DeliveryDetail::position(self.detail.as_ref(), self.next)
+    }
+
+    /// Moves the cursor. What is known about the next record no longer holds.
+    pub(crate) fn move_to(&mut self, DeliveryPosition { sequence, part, after }: DeliveryPosition) {
+        self.next = sequence;
+        self.failures = 0;
+        if let Some(detail) = &mut self.detail {
+            *detail = DeliveryDetail { part, after, state: DeliveryState { has_failed_alone: false, ..detail.state } };
+        }
+    }
+}
+
+/// The place within the next event of a subscription, as in a [`DeliveryPosition`], and the state of its sender.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
+pub struct DeliveryDetail {
+    #[n(0)]
+    pub part: u32,
+    #[n(1)]
+    #[cbor(with = "minicbor::bytes")]
+    pub after: Option<Vec<u8>>,
+    #[n(2)]
+    pub state: DeliveryState,
+}
+
+impl DeliveryDetail {
+    pub(crate) fn position(detail: Option<&Self>, sequence: u64) -> DeliveryPosition {
+        match detail {
+            Some(Self { part, after, .. }) => DeliveryPosition { sequence, part: *part, after: after.clone() },
+            None => DeliveryPosition::before(sequence),
+        }
     }
 }
 

@@ -72,6 +72,12 @@ pub(crate) struct SystemRow {
     /// Present, and `true`, once any directory has required its encryption key. Until then, no command looks for one. Needs level 5.
     #[n(21)]
     pub(crate) has_required_keys: Option<bool>,
+    /// The number of open files that still owe a `written` event; absent rather than zero. Needs level 5.
+    #[n(22)]
+    pub(crate) unreported_files: Option<u64>,
+    /// The number of transfers whose result has not been reported; absent rather than zero. Needs level 5.
+    #[n(23)]
+    pub(crate) transfers: Option<u32>,
 }
 
 /// The history of the commands that have set the time back.

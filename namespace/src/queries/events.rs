@@ -7,12 +7,13 @@ use types::{ClusterId, FeedId, InodeId, Timestamp};
 
 use crate::model::feed::{EventPlace, EventRow, EventScope, EventSubject};
 use crate::model::{
-    Error, FeedError, Outcome, PathRef, QueryError, Right, RowWrite, Rows, SnapshotError, View, ViewError, key, path,
+    Error, FeedError, InodeRow, Outcome, PathRef, QueryError, Right, RowWrite, Rows, SnapshotError, View, ViewError,
+    key, path,
 };
 use crate::rules::access::AccessContext;
 use crate::rules::events::{self, audience};
 use crate::rules::feeds::{self, CoveringFeed};
-use crate::rules::snapshots;
+use crate::rules::{resolve, snapshots};
 
 const PERMISSION_CHANGES: u32 =
     ChangedAttribute::Mode as u32 | ChangedAttribute::Owner as u32 | ChangedAttribute::Acl as u32;
@@ -46,24 +47,69 @@ pub struct VisibleEvents {
 }
 
 /// Returns the next events below a directory, which the caller must be allowed to list.
+///
+/// Inside a feed, the reader follows the path also while no directory is there.
 pub fn read_events(
     view: &dyn View,
     caller: AccessContext<'_>,
     place: &PathRef,
     start: &FeedStart,
 ) -> Result<VisibleEvents, QueryError> {
-    let directory = snapshots::find_directory(view, caller, place)?;
-    caller.check(&directory, Right::Read, || path::show(place))?;
-    caller.check(&directory, Right::Search, || path::show(place))?;
     let cluster = view.system()?.and_then(|system| system.cluster).ok_or(Error::NotFormatted)?;
-    let (CoveringFeed { row: feed, prefix }, first) = find_start(view, cluster, (directory.inode, place), start)?;
-    let filter = EventFilter { caller, prefix, directory: events::subject(view, &directory)? };
+    let ((CoveringFeed { row: feed, prefix }, first), directory) = match snapshots::find_directory(view, caller, place)
+    {
+        Ok(directory) => {
+            caller.check(&directory, Right::Read, || path::show(place))?;
+            caller.check(&directory, Right::Search, || path::show(place))?;
+            (find_start(view, cluster, (directory.inode, place), start)?, Some(events::subject(view, &directory)?))
+        }
+        Err(QueryError::Refused(error)) if follows_absent(&error, start) => {
+            (find_start_above(view, caller, (cluster, place), start)?.ok_or(error)?, None)
+        }
+        Err(error) => return Err(error),
+    };
+    let filter = EventFilter { caller, prefix, directory };
     let mut events = Vec::new();
     let next = feeds::examine(view, &feed, first..feed.next, |sequence, row| {
         events.extend(filter.project(sequence, row));
-        ControlFlow::Continue(())
+        Ok(ControlFlow::Continue(()))
     })?;
     Ok(VisibleEvents { events, first, cursor: FeedCursor { cluster, feed: feed.id, next }, end: feed.next })
+}
+
+/// Returns whether a reader goes on although its path has not led to a directory. One that begins at a file has made a mistake.
+const fn follows_absent(error: &Error, start: &FeedStart) -> bool {
+    matches!(
+        (error, start),
+        (Error::NotFound { .. }, FeedStart::Now | FeedStart::Oldest | FeedStart::Cursor(_))
+            | (Error::NotDirectory { .. }, FeedStart::Cursor(_))
+    )
+}
+
+/// Like [`find_start`], from the deepest directory on a path. Returns `None` if no feed there fits.
+fn find_start_above(
+    view: &dyn View,
+    caller: AccessContext<'_>,
+    (cluster, place): (ClusterId, &PathRef),
+    start: &FeedStart,
+) -> Outcome<Option<(CoveringFeed, u64)>> {
+    // The failed lookup has checked the permissions of the directories below the base.
+    let mut directory = resolve::base_directory(view, caller, place.base)?;
+    let path = resolve::parse(place)?;
+    let mut missing = path.names();
+    while let [name, rest @ ..] = missing
+        && let Some(row) = view.entry(directory, name.as_bytes())?.filter(InodeRow::is_directory)
+    {
+        (directory, missing) = (row.inode, rest);
+    }
+    match find_start(view, cluster, (directory, place), start) {
+        Ok((mut feed, first)) => {
+            feed.prefix.extend(missing.iter().flat_map(|name| [b"/", name.as_bytes()].concat()));
+            Ok(Some((feed, first)))
+        }
+        Err(QueryError::Refused(Error::Feed(FeedError::NoFeed { .. } | FeedError::ForeignCursor { .. }))) => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 /// Returns the feed to read, and the number of the first event.
@@ -106,12 +152,12 @@ struct EventFilter<'a> {
     caller: AccessContext<'a>,
     prefix: Vec<u8>,
     /// The directory that is at `prefix` now.
-    directory: EventSubject,
+    directory: Option<EventSubject>,
 }
 
 impl EventFilter<'_> {
     fn project(&self, sequence: u64, row: EventRow) -> Option<VisibleEvent> {
-        let EventRow { time, actor, cause, kind, changed, replaces, mut subject, to, from, scope } = row;
+        let EventRow { time, actor, cause, kind, changed, replaces, mut subject, to, from, scope, .. } = row;
         if scope.is_some_and(|scope| scope != EventScope::Tree) {
             return None;
         }
@@ -125,7 +171,7 @@ impl EventFilter<'_> {
         if paths == [None, None] && affects_descendants {
             // A change of a tree above the directory affects all of the directory.
             paths = sides.each_ref().map(|side| relative(&self.prefix, side.as_deref()?).map(|_| Vec::new()));
-            subject = EventSubject { is_tree: true, ..self.directory.clone() };
+            subject = EventSubject { is_tree: true, ..self.directory.clone().unwrap_or(subject) };
         }
         let (kind, path, old_path) = match paths {
             [None, None] => return None,

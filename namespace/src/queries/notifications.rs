@@ -1,24 +1,32 @@
 //! Reads the events of a bucket's feed as the notifications that one subscription selects.
 
+mod page;
+mod selector;
+
 use std::ops::ControlFlow;
 
-use types::feed::{EventCause, EventKind, FeedCursor};
-use types::notification::{NotificationRule, ObjectEventType};
-use types::{ByteSize, InodeId, SubscriptionId, Timestamp, VersionId, object_key};
+use types::feed::FeedCursor;
+use types::notification::{DeliveryPosition, ObjectEventType};
+use types::{ByteSize, SubscriptionId, Timestamp, VersionId};
 
-use crate::model::feed::{EventPlace, EventRow, EventScope};
+use self::page::PageBuilder;
+use self::selector::EventSelector;
 use crate::model::notification::SelectionRow;
-use crate::model::{Error, InodeKind, Principal, QueryError, Rows, View, ViewError, key};
+use crate::model::{Error, Principal, QueryError, Rows, View, ViewError, key};
 use crate::rules::access::AccessContext;
-use crate::rules::bucket::EMPTY_ETAG;
-use crate::rules::events::audience;
+use crate::rules::account_ids;
 use crate::rules::feeds::{self, subscriptions};
+
+/// The id that stands for no group, as in chown(2).
+const NO_GROUP: u32 = u32::MAX;
 
 /// A change of one object.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SelectedEvent {
-    /// The number in the feed. The removal and the creation of a rename share it.
-    pub sequence: u64,
+    /// The position before it.
+    pub position: DeliveryPosition,
+    /// The order among all changes under the bucket's name. The records of one event share it.
+    pub sequencer: u64,
     pub time: Timestamp,
     pub event: ObjectEventType,
     /// The id of the rule that selects it.
@@ -28,14 +36,18 @@ pub struct SelectedEvent {
     pub length: ByteSize,
     pub etag: Option<String>,
     pub version: Option<VersionId>,
-    /// Whether the key is a directory whose entries have no events of their own.
+    /// Whether it stands for all keys that begin with `key`.
     pub is_tree: bool,
+    /// Whether the writer was lost before it had finished.
+    pub is_incomplete: bool,
 }
 
-/// The selected ones of the events up to `cursor`.
+/// The notifications up to `end`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SelectedEvents {
     pub events: Vec<SelectedEvent>,
+    pub end: DeliveryPosition,
+    /// The event at `end`.
     pub cursor: FeedCursor,
     /// The owner of the bucket.
     pub owner: u32,
@@ -43,92 +55,56 @@ pub struct SelectedEvents {
     pub is_last: bool,
 }
 
-/// Returns the notifications from the number `from` on, or from the stored cursor if that is later. Requires the superuser.
-///
-/// A rename can exceed `limit` by one.
+/// The beginning of a page.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum NotificationStart {
+    /// For a reader that knows only sequence numbers. Its pages have whole events, which can exceed the limit, and expand no tree.
+    Event(u64),
+    Record(DeliveryPosition),
+}
+
+/// Returns the notifications from `start` on, or from the stored cursor if that is later. Requires the superuser.
 pub fn read_notifications(
     view: &dyn View,
     caller: AccessContext<'_>,
     id: SubscriptionId,
-    from: u64,
+    start: NotificationStart,
     limit: usize,
 ) -> Result<SelectedEvents, QueryError> {
     let (subscription, feed) = subscriptions::open(view, caller, id)?;
+    let policy = subscriptions::policy_of(view, &subscription.target)?;
+    subscriptions::check_owner(view, &subscription, &policy)?;
     let cluster = view.system()?.and_then(|system| system.cluster).ok_or(Error::NotFormatted)?;
     let SelectionRow { rules, author } = view.require(&key::selection(id))?;
-    let owner = owner_of(view, subscription.directory)?;
+    let owner = subscriptions::directory_of(view, &subscription)?.map(|row| principal_of(view, row.uid)).transpose()?;
     let mut readers = vec![AccessContext::of_query(view, author.as_ref())?];
     // The rules belong to the bucket, and keep working after it has changed its owner.
-    readers.extend(owner.as_ref().map(|owner| AccessContext::new(Some(owner), None)));
-    let selector = EventSelector { rules, readers };
-    let end = subscription.end_in(&feed);
-    let mut events = Vec::new();
-    let next = feeds::examine(view, &feed, from.clamp(subscription.next, end)..end, |sequence, row| {
-        let sides = [row.from.as_ref().zip(removal_type(&row)), row.to.as_ref().zip(creation_type(&row))];
-        events.extend(sides.into_iter().flatten().filter_map(|side| selector.select(sequence, &row, side)));
-        if events.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    readers.extend(owner.as_ref().map(|owner| AccessContext::of_query(view, Some(owner))).transpose()?);
+    let selector = EventSelector { subscription: id, rules, readers, expands_trees: policy.expands_trees };
+    let last = DeliveryPosition::before(subscription.end_in(&feed));
+    let (start, splits_events) = match start {
+        NotificationStart::Event(sequence) => (DeliveryPosition::before(sequence.max(subscription.next)), false),
+        NotificationStart::Record(position) => (position.max(subscription.position()), true),
+    };
+    let start = start.min(last.clone());
+    let mut page = PageBuilder::new(view, (&selector, subscription.directory), limit, splits_events);
+    let mut end_in_event = None;
+    let next = feeds::examine(view, &feed, start.sequence..last.sequence, |sequence, row| {
+        end_in_event = page.add(sequence, &row, &start)?;
+        Ok(if end_in_event.is_some() || page.is_full() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     })?;
-    let owner = owner.as_ref().map_or(subscription.owner, |owner| owner.uid);
-    Ok(SelectedEvents { events, cursor: FeedCursor { cluster, feed: feed.id, next }, owner, is_last: next == end })
-}
-
-/// Returns the owner of a directory, unless it was removed.
-fn owner_of(view: &dyn View, inode: InodeId) -> Result<Option<Principal>, ViewError> {
-    let Some(directory) = view.directory(inode)? else { return Ok(None) };
-    let entry = view.entry(directory.parent, &directory.name)?.filter(|row| row.inode == inode);
-    Ok(entry.map(|row| Principal { uid: row.uid, gid: row.gid, groups: Vec::new(), path_check: None, verbatim: None }))
-}
-
-fn removal_type(row: &EventRow) -> Option<ObjectEventType> {
-    let is_expired = matches!(row.cause, EventCause::Lifecycle | EventCause::Ttl);
-    Some(match row.scope {
-        Some(EventScope::Tree) => return None,
-        Some(EventScope::DeleteMarker) if is_expired => ObjectEventType::ExpirationMarker,
-        Some(EventScope::DeleteMarker) => ObjectEventType::DeleteMarker,
-        Some(EventScope::Object) | None if is_expired => ObjectEventType::Expiration,
-        Some(EventScope::Object) | None => ObjectEventType::Delete,
+    let end = end_in_event.unwrap_or_else(|| DeliveryPosition::before(next));
+    Ok(SelectedEvents {
+        events: page.into_events(),
+        cursor: FeedCursor { cluster, feed: feed.id, next: end.sequence },
+        owner: owner.as_ref().map_or(subscription.owner, |owner| owner.uid),
+        is_last: end == last,
+        end,
     })
 }
 
-fn creation_type(row: &EventRow) -> Option<ObjectEventType> {
-    // A file under a lease is reported when it is closed.
-    let is_creation =
-        row.kind != EventKind::Attributes && !row.subject.is_writing && row.scope != Some(EventScope::Tree);
-    is_creation.then_some(match row.cause {
-        EventCause::Copy => ObjectEventType::Copy,
-        EventCause::Multipart => ObjectEventType::CompleteMultipartUpload,
-        _ => ObjectEventType::Put,
-    })
-}
-
-struct EventSelector<'a> {
-    rules: Vec<(u32, NotificationRule)>,
-    /// A key is reported if one of these users could list it.
-    readers: Vec<AccessContext<'a>>,
-}
-
-impl EventSelector<'_> {
-    fn select(
-        &self,
-        sequence: u64,
-        row: &EventRow,
-        (place, event): (&EventPlace, ObjectEventType),
-    ) -> Option<SelectedEvent> {
-        let subject = &row.subject;
-        let is_directory = subject.kind == InodeKind::Directory;
-        let key = object_key::from_path(&[place.path.get(1..)?, if is_directory { b"/" } else { b"" }].concat());
-        let (_, rule) = self.rules.iter().find(|(_, rule)| rule.matches(event, &key))?;
-        self.readers.iter().any(|reader| audience::admits(place, *reader, b"")).then(|| SelectedEvent {
-            sequence,
-            time: row.time,
-            event,
-            rule: rule.id.clone(),
-            actor: row.actor,
-            key,
-            length: if is_directory { ByteSize::ZERO } else { subject.length },
-            etag: if is_directory { Some(EMPTY_ETAG.to_owned()) } else { subject.etag.clone() },
-            version: subject.version,
-            is_tree: subject.is_tree,
-        })
-    }
+/// Returns a user with the groups of its account. The group of a bucket's directory says nothing about its owner.
+fn principal_of(view: &dyn View, uid: u32) -> Result<Principal, ViewError> {
+    let without_groups = Principal { uid, gid: NO_GROUP, groups: Vec::new(), path_check: None, verbatim: None };
+    Ok(account_ids::user_with_uid(view, uid)?.map_or(without_groups, |(_, user)| user.principal))
 }

@@ -154,15 +154,18 @@ fn has_keys_as_listed(view: &dyn View) -> Result<bool, ViewError> {
 
 /// Returns the etag of the current content of an inode.
 pub(crate) fn etag(row: &InodeRow) -> Result<String, ViewError> {
-    let file = match &row.body {
-        InodeBody::File(file) => file,
-        InodeBody::Symlink(_) => return Ok(format!("{}-0", row.inode.get())),
-        InodeBody::Directory | InodeBody::Special(_) => return Ok(EMPTY_ETAG.to_owned()),
+    let InodeBody::File(file) = &row.body else {
+        return Ok(constant_etag(row.inode, matches!(row.body, InodeBody::Symlink(_))));
     };
     if let Some(etag_row) = stored_etag(row)?.filter(|etag_row| etag_row.changes == file.changes) {
         return Ok(etag_row.etag);
     }
     Ok(format!("{}-{}", row.inode.get(), file.changes))
+}
+
+/// Returns the etag of an inode that is not a regular file.
+pub(crate) fn constant_etag(inode: InodeId, is_symlink: bool) -> String {
+    if is_symlink { format!("{}-0", inode.get()) } else { EMPTY_ETAG.to_owned() }
 }
 
 /// Returns whether a file has a stored etag that is still current (invariant 4). Always `true` for non-files.

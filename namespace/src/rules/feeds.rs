@@ -3,6 +3,7 @@
 //! 1. A feed stores exactly the events from `first` to `next`, so a cursor in this range misses none.
 //! 2. A sequence number of a feed is never reused, not even after a restore.
 //! 3. No reader keeps an event beyond the retention. Only subscriptions have a stored cursor.
+//! 4. The stamps of a feed ascend, and follow the clock. They therefore also order the feeds that a bucket's name has had.
 
 pub(crate) mod retention;
 pub(crate) mod subscriptions;
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 use types::{ByteSize, FeedId, InodeId};
 
-use crate::model::feed::{EventRow, FeedRow};
+use crate::model::feed::{COMPLETE_EVENTS, EventRow, FeedRow};
 use crate::model::limits::{MAX_EXAMINED_EVENTS, MAX_FEEDS};
 use crate::model::{DirectoryRow, FeedError, InodeRow, Outcome, PathRef, Row, Rows, View, ViewError, codec, key, path};
 use crate::rules::transaction::Transaction;
@@ -80,6 +81,7 @@ pub(crate) fn find_or_start(txn: &mut Transaction<'_>, directory: InodeId) -> Ou
         max_bytes: DEFAULT_BYTES,
         creator: None,
         is_private: Some(true),
+        stamp: None,
     };
     txn.put(key::feed(directory), &feed);
     Ok(feed)
@@ -98,7 +100,7 @@ pub(crate) fn changeable(txn: &Transaction<'_>, directory: &InodeRow, place: &Pa
 /// Returns all feeds with their directories, in the order of the inodes.
 pub(crate) fn all(view: &dyn View) -> Result<Vec<(InodeId, FeedRow)>, ViewError> {
     let rows = view.page(&key::feeds(), usize::MAX)?;
-    rows.iter().map(|(key, value)| Ok((key::feed_directory_of(key)?, codec::decode(key, value)?))).collect()
+    rows.iter().map(|(key, value)| Ok((key::feed_inode_of(key)?, codec::decode(key, value)?))).collect()
 }
 
 /// Returns the next few events of a feed from the number `from` on. The result is empty only at the end of the feed.
@@ -117,14 +119,14 @@ pub(crate) fn examine(
     view: &dyn View,
     feed: &FeedRow,
     range: Range<u64>,
-    mut visit: impl FnMut(u64, EventRow) -> ControlFlow<()>,
-) -> Result<u64, ViewError> {
+    mut visit: impl FnMut(u64, EventRow) -> Outcome<ControlFlow<()>>,
+) -> Outcome<u64> {
     let end = range.end.min(range.start + MAX_EXAMINED_EVENTS as u64);
     let mut next = range.start;
     let mut bytes = 0;
     while next < end {
         for (key, value) in scan(view, feed, next)? {
-            let flow = visit(next, codec::decode(&key, &value)?);
+            let flow = visit(next, codec::decode(&key, &value)?)?;
             next += 1;
             bytes += value.len();
             if flow.is_break() || next == end || bytes >= MAX_EXAMINED_BYTES {
@@ -140,11 +142,17 @@ pub(crate) fn oldest_event(view: &dyn View, feed: &FeedRow) -> Result<Option<Eve
 }
 
 /// Adds an event to the feed of a directory, unless the same command has removed that directory.
-pub(crate) fn append(txn: &mut Transaction<'_>, directory: InodeId, event: &EventRow) -> Result<(), ViewError> {
+pub(crate) fn append(txn: &mut Transaction<'_>, directory: InodeId, mut event: EventRow) -> Result<(), ViewError> {
     let feed_key = key::feed(directory);
     let Some(mut feed) = txn.rows.row::<FeedRow>(&feed_key)? else { return Ok(()) };
+    if txn.level() >= COMPLETE_EVENTS {
+        // A deferred change is dated before its commit. Events of lower levels have their sequence number as their sequencer.
+        let time = txn.system.stamp_at(txn.now.max(txn.system.time)) / 1000;
+        feed.stamp = Some(time.max(feed.next).max(feed.stamp.map_or(0, |previous| previous + 1)));
+        event.stamp = feed.stamp;
+    }
     let event_key = key::event(feed.id, feed.next);
-    let value = codec::encode(event);
+    let value = codec::encode(&event);
     feed.next += 1;
     feed.bytes += (event_key.len() + value.len()) as u64;
     txn.rows.put(event_key, value);

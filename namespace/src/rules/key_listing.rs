@@ -84,7 +84,16 @@ pub fn list(
     bucket: &str,
     query: &KeyQuery<'_>,
 ) -> Result<KeyPage, QueryError> {
-    let bucket = bucket::open(view, caller, bucket)?;
+    list_directory(view, caller, bucket::open(view, caller, bucket)?.inode, query)
+}
+
+/// Returns one page of the keys in the directory of a bucket.
+pub(crate) fn list_directory(
+    view: &dyn View,
+    caller: AccessContext<'_>,
+    bucket: InodeId,
+    query: &KeyQuery<'_>,
+) -> Outcome<KeyPage> {
     let max = query.max.min(MAX_KEYS);
     let empty_page = KeyPage { items: Vec::new(), resume: None };
     if max == 0 {
@@ -94,7 +103,7 @@ pub fn list(
     let frames = Vec::new();
     let position = query.after.to_vec();
     let mut walk = KeyWalk { view, caller, query, path, frames, rows_read: 0, position };
-    if !walk.start(bucket.inode)? {
+    if !walk.start(bucket)? {
         return Ok(empty_page);
     }
     let mut items: Vec<KeyItem> = Vec::new();

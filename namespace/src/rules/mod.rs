@@ -21,6 +21,7 @@ pub(crate) mod directory_settings;
 pub(crate) mod disabled_holders;
 pub(crate) mod events;
 pub(crate) mod extents;
+pub(crate) mod feed_upkeep;
 pub(crate) mod feeds;
 pub(crate) mod file_keys;
 pub(crate) mod garbage;

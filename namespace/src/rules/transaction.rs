@@ -89,6 +89,8 @@ impl<'a> Transaction<'a> {
             first_inode: None,
             marked_ids: None,
             has_required_keys: None,
+            unreported_files: None,
+            transfers: None,
         });
         let now = system.time_of_command(time);
         Ok(Self::at(view, system, now, session, principal))

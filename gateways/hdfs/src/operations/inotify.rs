@@ -95,6 +95,7 @@ impl Call {
                 vec![self.create_event(event).await?, close(path)]
             }
             EventKind::Created => vec![self.create_event(event).await?],
+            EventKind::Written if event.is_writing => Vec::new(),
             EventKind::Written => vec![close(path)],
             EventKind::Renamed => {
                 let from = paths::child("/", event.old_path.as_deref().unwrap_or_default());

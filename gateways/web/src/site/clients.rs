@@ -9,6 +9,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use client::health::{Assessment, GatewayStatus, MirrorStatus};
 use client::objects::SubscriptionStatus;
+use client::objects::notification::DeliveryHold;
 use client::{Admin, ClientSession, Config, SessionId};
 use serde::Deserialize;
 use types::{Path, thousands};
@@ -108,7 +109,10 @@ impl SubscriptionLine {
     fn new(status: &SubscriptionStatus) -> Self {
         let (state, tone) = match (status.is_failing, status.is_late()) {
             (true, _) => ("failing", "bad"),
+            (false, _) if status.hold == Some(DeliveryHold::Owner) => ("owner not allowed", "bad"),
+            (false, _) if status.hold == Some(DeliveryHold::Standby) => ("standby", "good"),
             (false, true) => ("late", "warn"),
+            (false, false) if status.refused > 0 => ("has refused records", "warn"),
             (false, false) => ("working", "good"),
         };
         let last_error = match status.last_error.as_ref().zip(status.last_error_time) {

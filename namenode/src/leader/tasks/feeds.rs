@@ -1,4 +1,5 @@
-//! Deletes the events that exceed the retention of their change feeds.
+//! Deletes the events that exceed the retention of their change feeds, reports the results of ended transfers, and starts copied
+//! notification rules after a failover.
 
 use namespace::command::{Reply, TrimFeeds};
 use namespace::feed;
@@ -26,7 +27,7 @@ impl FeedRetentionTask {
 impl LeaderTask for FeedRetentionTask {
     fn step(&mut self, ctx: &LeaderContext, _: &mut RoundEvents) -> Result<NextStep, ViewError> {
         let is_due = std::mem::take(&mut self.is_busy) || self.timer.is_due(POLL_INTERVAL);
-        if is_due && feed::needs_trimming(&ctx.store.state().snapshot(), self.space, ctx.now())? {
+        if is_due && feed::needs_upkeep(&ctx.store.state().snapshot(), self.space, ctx.now())? {
             let results = ctx.propose(vec![TrimFeeds { limit: EVENTS_PER_COMMAND, space: self.space }.into()]);
             self.is_busy = matches!(results.first(), Some(Ok(Reply::Step { more: true })));
         }

@@ -571,6 +571,9 @@ fn drop_hints(command: &mut Command) {
     match command {
         Command::SoftDelete(removal) => removal.is_directory = None,
         Command::CloneRange(clone) => clone.large_step = None,
+        Command::ClaimSubscription(claim) => claim.keeps_detail = None,
+        Command::RecordDelivery(record) => record.detail = None,
+        Command::SkipNotification(skip) => skip.record = None,
         Command::OpenHandle(open) => open.is_writer = None,
         Command::CloseHandles(close) => close.closed.iter_mut().for_each(|closed| closed.writers = None),
         Command::CommitDeferred(commit) => {

@@ -10,6 +10,7 @@ use crate::model::{Attributes, InodeKind, PathRef, Principal, QueryError, View};
 use crate::queries::events::{VisibleEvent, read_events};
 use crate::queries::{self, MAX_PAGE};
 use crate::rules::access::AccessContext;
+use crate::rules::events::open_files;
 
 /// The entries below a directory, by the names of their paths.
 type ReplicaTree = BTreeMap<Vec<Vec<u8>>, ReplicaEntry>;
@@ -73,7 +74,14 @@ impl FeedReplica {
 
     /// Asserts that the replica has exactly the entries that its user can list.
     pub fn check(&self, view: &dyn View) {
-        assert_eq!(self.tree, self.list(view, &[]), "the replay of {:?} by {:?} differs", self.place, self.principal);
+        let [replayed, listed] = [self.tree.clone(), self.list(view, &[])].map(|mut tree| {
+            // The content of an open file is known only with its last event.
+            let is_open =
+                |entry: &&mut ReplicaEntry| open_files::is_marked(view, entry.inode).expect("a readable state");
+            tree.values_mut().filter(is_open).for_each(|entry| entry.content = None);
+            tree
+        });
+        assert_eq!(replayed, listed, "the replay of {:?} by {:?} differs", self.place, self.principal);
     }
 
     fn replay(&mut self, view: &dyn View, event: &VisibleEvent) {

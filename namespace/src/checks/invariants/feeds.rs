@@ -5,7 +5,8 @@ use types::InodeId;
 use super::decoded_rows::DecodedRows;
 use crate::model::feed::FeedRow;
 use crate::model::{MemoryView, Rows, SystemRow, codec, key};
-use crate::rules::feeds;
+use crate::rules::events::transfers;
+use crate::rules::{feeds, open_for_writing};
 
 pub(super) fn check(state: &MemoryView, rows: &DecodedRows, system: &SystemRow) {
     let read = |range| state.page(&range, usize::MAX).expect("in-memory reads cannot fail");
@@ -15,6 +16,7 @@ pub(super) fn check(state: &MemoryView, rows: &DecodedRows, system: &SystemRow) 
     let existing = live.iter().map(|(directory, _)| directory).filter(|inode| rows.directories.contains_key(inode));
     assert!(marked.eq(existing), "the feeds differ from the marked directories");
     check_subscriptions(state, rows, &live);
+    check_owed_events(state, system);
     let mut owned_events = 0;
     for (key, value) in read(key::feeds()).into_iter().chain(read(key::retired_feeds())) {
         let feed: FeedRow = codec::decode(&key, &value).expect("a valid feed");
@@ -25,6 +27,25 @@ pub(super) fn check(state: &MemoryView, rows: &DecodedRows, system: &SystemRow) 
     }
     let stored_events = state.rows().keys().filter(|key| key.starts_with(key::EVENT_PREFIX)).count();
     assert_eq!(stored_events, owned_events, "events have leaked");
+}
+
+fn check_owed_events(state: &MemoryView, system: &SystemRow) {
+    let read = |range| state.page(&range, usize::MAX).expect("in-memory reads cannot fail");
+    let marks = read(key::all_unreported());
+    assert_eq!(system.unreported_files, (!marks.is_empty()).then_some(marks.len() as u64));
+    for (key, _) in marks {
+        let file = key::feed_inode_of(&key).expect("a valid key");
+        let writer = open_for_writing::session_without_lease(state, file).expect("valid handles");
+        assert!(writer.is_some(), "the mark of {file} has leaked");
+    }
+    let transfers = transfers::all(state).expect("valid transfers");
+    assert_eq!(system.transfers, (!transfers.is_empty()).then_some(transfers.len() as u32));
+    let owned_paths: usize = transfers.iter().map(|(directory, _)| read(key::touched_by(*directory)).len()).sum();
+    assert_eq!(
+        state.rows().keys().filter(|key| key.starts_with(b"!p")).count(),
+        owned_paths,
+        "touched paths have leaked"
+    );
 }
 
 fn check_subscriptions(state: &MemoryView, rows: &DecodedRows, live: &[(InodeId, FeedRow)]) {

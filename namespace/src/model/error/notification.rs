@@ -23,5 +23,19 @@ refusals! {
         NotHolder = 8 { 0 bucket: String } => Code::PreconditionFailed,
             ("another gateway is responsible for these notifications of bucket {bucket}");
         BeyondEnd = 9 { 0 next: u64 } => Code::InvalidArgument, ("the position {next} is after the newest event");
+        OutdatedGateway = 10 { 0 bucket: String } => Code::PreconditionFailed,
+            ("the notifications of bucket {bucket} need a gateway of version 0.5.0 or later");
+        NotIsolated = 11 { 0 bucket: String } => Code::PreconditionFailed,
+            ("the next notification of bucket {bucket} has not failed in a request of its own"),
+            remedy ("the next attempts send it alone; repeat the command if the subscription still fails then");
+        ExcludedOwner = 12 { 0 target: String, 1 bucket: String, 2 uid: u32 } => Code::InvalidArgument,
+            ("bucket {bucket} belongs to uid {uid}, who is not among the owners that may use the target {target:?}"),
+            remedy ("the operator names them with `ashlar admin target add --replace --owner`");
+        UnsuitableDirectory = 13 { 0 reason: String } => Code::InvalidArgument,
+            ("the directory for refused records {reason}");
+        NotSubscribed = 14 { 0 bucket: String } => Code::PreconditionFailed,
+            ("bucket {bucket} is deleted, or its rules await a failover");
+        TooManyTransfers = 15 { 0 limit: u32 } => Code::InvalidArgument,
+            ("{limit} transfers into buckets with notifications are already running");
     }
 }

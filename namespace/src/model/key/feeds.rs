@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use types::{FeedId, InodeId, SubscriptionId};
 
-use super::decode::{KeyReader, number_of};
+use super::decode::{KeyReader, name_of, number_of, owner_of};
 use super::{KeyRange, tagged};
 use crate::model::view::ViewError;
 
@@ -18,8 +18,8 @@ pub(crate) fn feeds() -> KeyRange {
     KeyRange::with_prefix(b"!f".to_vec())
 }
 
-/// Returns the directory in a key built by [`feed`].
-pub(crate) fn feed_directory_of(key: &[u8]) -> Result<InodeId, ViewError> {
+/// Returns the inode in a key built by [`feed`], [`unreported`] or [`transfer`].
+pub(crate) fn feed_inode_of(key: &[u8]) -> Result<InodeId, ViewError> {
     number_of(key.get(1..).unwrap_or_default()).map(InodeId::new)
 }
 
@@ -66,4 +66,35 @@ pub(crate) fn subscriptions() -> KeyRange {
 
 pub(crate) fn selection(id: SubscriptionId) -> Vec<u8> {
     tagged(b'!', &[b"n", &id.get().to_be_bytes()])
+}
+
+pub(crate) fn unreported(file: InodeId) -> Vec<u8> {
+    tagged(b'!', &[b"u", &file.get().to_be_bytes()])
+}
+
+pub(crate) fn all_unreported() -> KeyRange {
+    KeyRange::with_prefix(b"!u".to_vec())
+}
+
+pub(crate) fn transfer(directory: InodeId) -> Vec<u8> {
+    tagged(b'!', &[b"x", &directory.get().to_be_bytes()])
+}
+
+pub(crate) fn transfers() -> KeyRange {
+    KeyRange::with_prefix(b"!x".to_vec())
+}
+
+pub(crate) fn touched(transfer: InodeId, bucket: InodeId, path: &[u8]) -> Vec<u8> {
+    tagged(b'!', &[b"p", &transfer.get().to_be_bytes(), &bucket.get().to_be_bytes(), path])
+}
+
+pub(crate) fn touched_by(transfer: InodeId) -> KeyRange {
+    KeyRange::with_prefix(tagged(b'!', &[b"p", &transfer.get().to_be_bytes()]))
+}
+
+/// Returns the bucket and the path in a key built by [`touched`].
+pub(crate) fn touched_of(key: &[u8]) -> Result<(InodeId, &[u8]), ViewError> {
+    // The last byte of the transfer takes the place of a tag.
+    let entry = key.get(9..).unwrap_or_default();
+    Ok((owner_of(entry)?, name_of(entry)?))
 }

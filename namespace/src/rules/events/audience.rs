@@ -2,9 +2,9 @@
 
 use types::acl::Permissions;
 
-use crate::model::feed::{DirectoryRights, EventPlace, PathRestriction};
+use crate::model::feed::{DirectoryRights, EventPlace, PathRestriction, RightsChange};
 use crate::model::limits::MAX_RESTRICTIONS;
-use crate::model::{InodeRow, Right};
+use crate::model::{InodeRow, Principal, Right};
 use crate::rules::access::AccessContext;
 use crate::rules::acl;
 
@@ -16,9 +16,7 @@ pub(super) fn restrict(place: &mut EventPlace, directory: Option<&InodeRow>, pos
     if directory.is_some_and(|row| row.acl.is_none() && row.mode & LISTABLE_BY_ALL == LISTABLE_BY_ALL) {
         return;
     }
-    let rights_of =
-        |row: &InodeRow| DirectoryRights { uid: row.uid, gid: row.gid, mode: row.mode, acl: row.acl.clone() };
-    let rights = directory.map(rights_of).unwrap_or_default();
+    let rights = directory.map(DirectoryRights::of).unwrap_or_default();
     let restrictions = &mut place.restrictions;
     // Of two directories with equal rights, the deeper one requires at least as much.
     restrictions.retain(|restriction| restriction.rights != rights);
@@ -32,10 +30,18 @@ pub(super) fn restrict(place: &mut EventPlace, directory: Option<&InodeRow>, pos
 pub(crate) fn admits(place: &EventPlace, caller: AccessContext<'_>, prefix: &[u8]) -> bool {
     let Some(principal) = caller.unprivileged_principal() else { return true };
     place.restrictions.iter().all(|PathRestriction { position, rights }| {
-        let DirectoryRights { uid, gid, mode, acl } = rights;
-        let grants = |right: Right| {
-            acl::rights_grant(principal, (*uid, *gid), *mode, acl.as_deref(), Permissions::of_bits(right.bit()))
-        };
-        grants(Right::Search) && (position.is_none_or(|position| position < prefix.len()) || grants(Right::Read))
+        let is_above = position.is_none_or(|position| position < prefix.len());
+        grants(rights, principal, Right::Search) && (is_above || grants(rights, principal, Right::Read))
     })
+}
+
+/// Returns whether a caller can list a directory after a change, and could not before.
+pub(crate) fn newly_admits(RightsChange { before, after }: &RightsChange, caller: AccessContext<'_>) -> bool {
+    let Some(principal) = caller.unprivileged_principal() else { return false };
+    let can_list = |rights| grants(rights, principal, Right::Search) && grants(rights, principal, Right::Read);
+    can_list(after) && !can_list(before)
+}
+
+fn grants(DirectoryRights { uid, gid, mode, acl }: &DirectoryRights, principal: &Principal, right: Right) -> bool {
+    acl::rights_grant(principal, (*uid, *gid), *mode, acl.as_deref(), Permissions::of_bits(right.bit()))
 }

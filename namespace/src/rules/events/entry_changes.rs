@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use types::InodeId;
 use types::feed::{ChangedAttribute, EventKind};
 
+use crate::model::feed::{DirectoryRights, RightsChange};
 use crate::model::limits::MAX_REPORTED_LINKS;
 use crate::model::{EntryRef, InodeBody, InodeRow, Overlay, Rows, ViewError, key};
 use crate::rules::resolve;
@@ -13,7 +14,9 @@ use crate::rules::resolve;
 pub(super) struct EntryTransition {
     pub(super) kind: EventKind,
     pub(super) changed: u32,
-    pub(super) replaces: bool,
+    /// The inode that was at `to`.
+    pub(super) replaced: Option<InodeRow>,
+    pub(super) rights: Option<Box<RightsChange>>,
     pub(super) row: InodeRow,
     pub(super) from: Option<EntryRef>,
     pub(super) to: Option<EntryRef>,
@@ -21,11 +24,11 @@ pub(super) struct EntryTransition {
 
 impl EntryTransition {
     fn removed(slot: EntryRef, row: InodeRow) -> Self {
-        Self { kind: EventKind::Removed, changed: 0, replaces: false, row, from: Some(slot), to: None }
+        Self { kind: EventKind::Removed, changed: 0, replaced: None, rights: None, row, from: Some(slot), to: None }
     }
 
-    fn created(slot: EntryRef, row: InodeRow, replaces: bool) -> Self {
-        Self { kind: EventKind::Created, changed: 0, replaces, row, from: None, to: Some(slot) }
+    fn at(slot: EntryRef, kind: EventKind, row: InodeRow) -> Self {
+        Self { kind, changed: 0, replaced: None, rights: None, row, from: None, to: Some(slot) }
     }
 }
 
@@ -46,7 +49,9 @@ pub(super) fn of_writes(rows: &Overlay<'_>) -> Result<Vec<EntryTransition>, View
             (Some(old), Some(new)) if old.inode == new.inode => {
                 modifications.extend(modification(slot, &old, new, xattr_owners.contains(&old.inode)));
             }
-            (old, Some(new)) => creations.push(EntryTransition::created(slot, new, old.is_some())),
+            (old, Some(new)) => {
+                creations.push(EntryTransition { replaced: old, ..EntryTransition::at(slot, EventKind::Created, new) })
+            }
             (Some(old), None) => removals.push(EntryTransition::removed(slot, old)),
             (None, None) => {}
         }
@@ -75,6 +80,25 @@ pub(super) fn of_writes(rows: &Overlay<'_>) -> Result<Vec<EntryTransition>, View
     Ok(ordered)
 }
 
+/// Returns a `written` for each listed name of a file.
+pub(super) fn of_closed_file(rows: &Overlay<'_>, file: InodeId) -> Result<Vec<EntryTransition>, ViewError> {
+    let mut slots = linked_slots(rows, file)?;
+    if slots.is_empty() {
+        slots.extend(resolve::first_slot(rows, file)?);
+    }
+    let mut changes = Vec::new();
+    for slot in slots.into_iter().filter(|slot| !key::is_noncurrent_name(&slot.name)) {
+        let row = rows.entry(slot.directory, &slot.name)?;
+        changes.extend(row.map(|row| EntryTransition::at(slot, EventKind::Written, row)));
+    }
+    Ok(changes)
+}
+
+/// Returns the names that are reported of an inode with a shared row.
+fn linked_slots(rows: &Overlay<'_>, inode: InodeId) -> Result<Vec<EntryRef>, ViewError> {
+    rows.page(&key::back_links(inode), MAX_REPORTED_LINKS)?.iter().map(|(key, _)| key::back_link_of(key)).collect()
+}
+
 /// Returns the directory and name of each listed entry whose inode may have changed.
 fn written_slots(rows: &Overlay<'_>) -> Result<BTreeSet<(InodeId, Vec<u8>)>, ViewError> {
     let mut slots = BTreeSet::new();
@@ -82,10 +106,7 @@ fn written_slots(rows: &Overlay<'_>) -> Result<BTreeSet<(InodeId, Vec<u8>)>, Vie
         slots.insert((key::owner_of(key)?, key::name_of(key)?.to_vec()));
     }
     for (key, _) in rows.writes_of(b'h').filter(|(_, value)| value.is_some()) {
-        for (link_key, _) in rows.page(&key::back_links(key::owner_of(key)?), MAX_REPORTED_LINKS)? {
-            let EntryRef { directory, name } = key::back_link_of(&link_key)?;
-            slots.insert((directory, name));
-        }
+        slots.extend(linked_slots(rows, key::owner_of(key)?)?.into_iter().map(|slot| (slot.directory, slot.name)));
     }
     slots.retain(|(_, name)| !key::is_noncurrent_name(name));
     Ok(slots)
@@ -128,5 +149,9 @@ fn modification(slot: EntryRef, old: &InodeRow, new: InodeRow, has_new_xattrs: b
         }
     }
     let is_event = kind == EventKind::Written || changed != 0;
-    is_event.then_some(EntryTransition { kind, changed, replaces: false, row: new, from: None, to: Some(slot) })
+    is_event.then(|| {
+        let rights =
+            new.is_directory().then(|| RightsChange::between(DirectoryRights::of(old), DirectoryRights::of(&new)));
+        EntryTransition { changed, rights: rights.flatten(), ..EntryTransition::at(slot, kind, new) }
+    })
 }

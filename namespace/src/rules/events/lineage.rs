@@ -26,14 +26,27 @@ struct Ancestor {
 }
 
 /// The ancestors of directories in one state.
-pub(super) struct LineageCache<'a> {
+pub(crate) struct LineageCache<'a> {
     view: &'a dyn View,
     lineages: BTreeMap<InodeId, Vec<Ancestor>>,
 }
 
 impl<'a> LineageCache<'a> {
-    pub(super) fn new(view: &'a dyn View) -> Self {
+    pub(crate) fn new(view: &'a dyn View) -> Self {
         Self { view, lineages: BTreeMap::new() }
+    }
+
+    /// Returns the entry at a path in the feed of a directory, and its place there.
+    pub(crate) fn find(&mut self, feed: InodeId, path: &[u8]) -> Result<Option<(InodeRow, EventPlace)>, ViewError> {
+        let mut found: Option<(EntryRef, InodeRow)> = None;
+        for name in path.split(|byte| *byte == b'/').filter(|name| !name.is_empty()) {
+            let directory = found.map_or(feed, |(_, row)| row.inode);
+            let Some(row) = self.view.entry(directory, name)? else { return Ok(None) };
+            found = Some((EntryRef { directory, name: name.to_vec() }, row));
+        }
+        let Some((slot, row)) = found else { return Ok(None) };
+        let location = self.locate(&slot)?.into_iter().find(|location| location.feed == feed);
+        Ok(location.filter(|location| location.truncated_at.is_none()).map(|location| (row, location.place)))
     }
 
     /// Returns the location of an entry in each feed above it.

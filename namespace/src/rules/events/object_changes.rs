@@ -27,18 +27,9 @@ pub(super) fn add(
         // A directory that the command has created or removed has an event already.
         let Some(directory) = txn.rows.base().directory(inode)?.and(txn.rows.directory(inode)?) else { continue };
         let Some(row) = txn.rows.entry(directory.parent, &directory.name)? else { continue };
-        let removal = EventRow {
-            time: txn.now,
-            actor: txn.caller.uid(),
-            cause,
-            kind: EventKind::Removed,
-            changed: 0,
-            replaces: false,
-            subject: EventSubject { is_tree: false, length: ByteSize::ZERO, ..subject(&txn.rows, &row)? },
-            to: None,
-            from: None,
-            scope: Some(EventScope::Object),
-        };
+        let subject = EventSubject { is_tree: false, length: ByteSize::ZERO, ..subject(&txn.rows, &row)? };
+        let removal = EventRow::new((txn.now, txn.caller.uid()), cause, EventKind::Removed, subject);
+        let removal = EventRow { scope: Some(EventScope::Object), ..removal };
         match change {
             ObjectChange::Version { key, id, scope, .. } => {
                 let Some(FeedLocation { feed, mut place, .. }) = lineages.locate_in_own_feed(&row)? else { continue };

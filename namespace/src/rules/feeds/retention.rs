@@ -49,14 +49,14 @@ impl OversizedFeed {
         }
         txn.put(self.key.clone(), &self.row);
         if self.undelivered.is_some_and(|undelivered| undelivered < self.row.first) {
-            subscriptions::pass_deleted(txn, key::feed_directory_of(&self.key)?, &self.row)?;
+            subscriptions::pass_deleted(txn, key::feed_inode_of(&self.key)?, &self.row)?;
         }
         Ok(())
     }
 }
 
 /// Returns whether any event is due for deletion. `space` limits the bytes of all feeds together.
-pub fn needs_trimming(view: &dyn View, space: ByteSize, now: Timestamp) -> Result<bool, ViewError> {
+pub(crate) fn needs_trimming(view: &dyn View, space: ByteSize, now: Timestamp) -> Result<bool, ViewError> {
     Ok(!oversized_feeds(view, space, now)?.is_empty())
 }
 

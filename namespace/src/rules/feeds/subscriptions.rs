@@ -4,20 +4,22 @@
 //! 2. It passes an event only after an acknowledgement, at the request of an operator, or with an incident.
 //! 3. At most one session has the claim. Only that session records deliveries.
 //! 4. A subscription and its feed outlive their bucket until all events are delivered.
+//! 5. From level 5, the subscriptions of one bucket name and target are served one after another, the oldest first.
 
 use std::time::Duration;
 
+use types::notification::{DeliveryPosition, TargetPolicy};
 use types::{InodeId, SessionId, SubscriptionId, Timestamp};
 
 use crate::model::feed::FeedRow;
 use crate::model::incident::IncidentKind;
 use crate::model::notification::{SubscriptionRow, TargetRow};
-use crate::model::{Error, NotificationError, Outcome, Rows, View, ViewError, codec, key};
+use crate::model::{Error, InodeRow, NotificationError, Outcome, Rows, View, ViewError, codec, key};
 use crate::rules::access::AccessContext;
 use crate::rules::transaction::Transaction;
 use crate::rules::{feeds, incidents};
 
-/// The time after its last renewal at which a claim lapses. It exceeds the timeout of a request to a target.
+/// The time after its last renewal at which a claim lapses. A gateway renews it while it waits for a target.
 const CLAIM_LIFETIME: Duration = Duration::from_secs(30);
 
 /// Fails unless the caller may manage targets and subscriptions.
@@ -27,6 +29,38 @@ pub fn check_operator(caller: AccessContext<'_>) -> Result<(), Error> {
 
 pub(crate) fn require_target(view: &dyn View, name: &str) -> Outcome<TargetRow> {
     Ok(view.row(&key::target(name))?.ok_or_else(|| NotificationError::UnknownTarget { name: name.to_owned() })?)
+}
+
+pub(crate) fn policy_of(view: &dyn View, target: &str) -> Result<TargetPolicy, ViewError> {
+    Ok(view.require::<TargetRow>(&key::target(target))?.policy.unwrap_or_default())
+}
+
+/// Returns the directory of the bucket, unless it was removed.
+pub(crate) fn directory_of(view: &dyn View, row: &SubscriptionRow) -> Result<Option<InodeRow>, ViewError> {
+    let Some(directory) = view.directory(row.directory)? else { return Ok(None) };
+    Ok(view.entry(directory.parent, &directory.name)?.filter(|entry| entry.inode == row.directory))
+}
+
+/// Returns the present owner of the bucket.
+pub(crate) fn owner_of(view: &dyn View, row: &SubscriptionRow) -> Result<u32, ViewError> {
+    Ok(directory_of(view, row)?.map_or(row.owner, |directory| directory.uid))
+}
+
+/// Fails unless the owner of the bucket may use a target with this policy.
+pub(crate) fn check_owner(view: &dyn View, row: &SubscriptionRow, policy: &TargetPolicy) -> Outcome<()> {
+    let uid = owner_of(view, row)?;
+    if policy.admits(uid) {
+        return Ok(());
+    }
+    Err(NotificationError::ExcludedOwner { target: row.target.clone(), bucket: row.bucket.clone(), uid }.into())
+}
+
+/// Returns whether another subscription goes first (invariant 5).
+pub(crate) fn is_queued(row: &SubscriptionRow, all: &[SubscriptionRow]) -> bool {
+    // Only a deleted bucket can have the name of another.
+    all.iter().any(|other| {
+        other.end.is_some() && other.id < row.id && other.bucket == row.bucket && other.target == row.target
+    })
 }
 
 /// Returns all subscriptions, the oldest first.
@@ -60,14 +94,17 @@ pub(crate) fn holder(view: &dyn View, row: &SubscriptionRow, now: Timestamp) -> 
     Ok(view.session(session)?.filter(|row| !row.ending).map(|_| session))
 }
 
-/// Moves a cursor forward to `next`, unless it is there already.
-pub(crate) fn advance(row: &mut SubscriptionRow, feed: &FeedRow, next: u64) -> Result<(), NotificationError> {
-    if next > row.end_in(feed) {
-        return Err(NotificationError::BeyondEnd { next });
+/// Moves a cursor forward, unless it has passed the position.
+pub(crate) fn advance(
+    row: &mut SubscriptionRow,
+    feed: &FeedRow,
+    to: DeliveryPosition,
+) -> Result<(), NotificationError> {
+    if to > DeliveryPosition::before(row.end_in(feed)) {
+        return Err(NotificationError::BeyondEnd { next: to.sequence });
     }
-    if next > row.next {
-        row.next = next;
-        row.failures = 0;
+    if to > row.position() {
+        row.move_to(to);
     }
     Ok(())
 }
@@ -97,7 +134,7 @@ pub(crate) fn close(
     }
     for row in all(&txn.rows)?.into_iter().filter(|row| row.end.is_none() && is_selected(row)) {
         let feed: FeedRow = txn.rows.require(&key::feed(row.directory))?;
-        store(txn, &SubscriptionRow { end: Some(feed.next), ..row })?;
+        store(txn, &SubscriptionRow { end: Some(row.end_in(&feed)), ..row })?;
     }
     Ok(())
 }
@@ -107,14 +144,15 @@ pub(crate) fn close(
 /// `previous` is the feed before the deletion.
 pub(crate) fn pass_deleted(txn: &mut Transaction<'_>, directory: InodeId, previous: &FeedRow) -> Result<(), ViewError> {
     let feed: FeedRow = txn.rows.require(&key::feed(directory))?;
-    for row in all(&txn.rows)?.into_iter().filter(|row| row.directory == directory && row.next < feed.first) {
+    for mut row in all(&txn.rows)?.into_iter().filter(|row| row.directory == directory && row.next < feed.first) {
         let lost = row.end_in(previous).min(feed.first) - row.next;
         if lost > 0 {
             let subject = format!("bucket {} to target {}", row.bucket, row.target);
             incidents::record(txn, IncidentKind::LostNotifications, (subject, String::new()), lost)?;
         }
         let failures = if feed.first < feed.next { row.failures } else { 0 };
-        store(txn, &SubscriptionRow { next: feed.first, failures, ..row })?;
+        row.move_to(DeliveryPosition::before(feed.first));
+        store(txn, &SubscriptionRow { failures, ..row })?;
     }
     Ok(())
 }

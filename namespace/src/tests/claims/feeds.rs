@@ -83,7 +83,7 @@ impl FeedFixture {
 
     fn trim(&mut self, space: ByteSize) {
         while self.0.run(TrimFeeds { limit: 3, space }) == Ok(Reply::Step { more: true }) {}
-        assert_eq!(feed::needs_trimming(&self.0.state, space, Timestamp::from_nanos(self.0.clock)), Ok(false));
+        assert_eq!(feed::needs_upkeep(&self.0.state, space, Timestamp::from_nanos(self.0.clock)), Ok(false));
         invariants::check(&self.0.state);
     }
 
@@ -120,6 +120,22 @@ fn opening_a_directory_reveals_no_old_names() {
     );
     fixture.run([chmod("/d", 0o711)]);
     assert!(matches!(fixture.read(2, "/d", &FeedStart::Now), Err(QueryError::Refused(Error::AccessDenied { .. }))));
+}
+
+#[test]
+fn reader_follows_a_path_while_nothing_is_there() {
+    let mut fixture = FeedFixture::new();
+    let start = FeedStart::Cursor(fixture.read(2, "/d/a/in", &FeedStart::Now).expect("a feed is above").cursor);
+    fixture.run([
+        directory("/d/a/in", 1, 0o700),
+        put(to("/d/a/in/secret"), b"1"),
+        delete("/d/a"),
+        put(to("/d/a"), b"1"),
+    ]);
+    assert_eq!(fixture.lines(1, "/d/a/in", start.clone()), ["created ", "created secret", "removed *"]);
+    assert_eq!(fixture.lines(2, "/d/a/in", start), ["created ", "removed *"]);
+    assert!(matches!(fixture.read(0, "/d/a", &FeedStart::Now), Err(QueryError::Refused(Error::NotDirectory { .. }))));
+    assert!(matches!(fixture.read(0, "/other", &FeedStart::Now), Err(QueryError::Refused(Error::NotFound { .. }))));
 }
 
 #[test]

@@ -1,16 +1,22 @@
 //! Subscriptions, and the notifications that they select.
 
+mod consumer;
+mod delivery;
+mod results;
+
 use std::collections::BTreeSet;
 
 use proptest::prelude::{prop, proptest};
-use types::notification::{NotificationRule, ObjectEventType};
+use types::notification::{DeliveryPosition, DeliveryState, NotificationRule, ObjectEventType, TargetPolicy};
 use types::{SessionId, SubscriptionId};
 
 use super::*;
 use crate::checks::rows;
 use crate::incident::{self, IncidentKind};
 use crate::model::limits::{MAX_SUBSCRIPTIONS, MAX_SUBSCRIPTIONS_OF_USER, MAX_TARGETS};
-use crate::notification::{self, SelectedEvent, SubscriptionSummary, TargetRow};
+use crate::notification::{
+    self, DeliveryDetail, NotificationStart, SelectedEvent, SelectedEvents, SubscriptionSummary, TargetRow,
+};
 use crate::tests::CLUSTER;
 use crate::{NotificationError, feed, restore};
 
@@ -18,15 +24,49 @@ const ALL_EVENTS: [&str; 3] = ["s3:ObjectCreated:*", "s3:ObjectRemoved:*", "s3:L
 const SECOND_NANOS: u64 = 1_000_000_000;
 
 fn target(name: &str) -> PutTarget {
-    PutTarget { row: TargetRow { name: name.to_owned(), description: String::new(), sealed: vec![1] }, replace: false }
+    PutTarget {
+        row: TargetRow { name: name.to_owned(), description: String::new(), sealed: vec![1], policy: None },
+        replace: false,
+    }
 }
 
 fn subscribe(bucket: &str) -> SetNotificationRules {
-    SetNotificationRules { bucket: bucket.to_owned(), rules: vec![NotificationRule::new("all", "hook", &ALL_EVENTS)] }
+    SetNotificationRules {
+        bucket: bucket.to_owned(),
+        rules: vec![NotificationRule::new("all", "hook", &ALL_EVENTS)],
+        copy: None,
+    }
 }
 
 fn enable_feed() -> EnableFeed {
     EnableFeed { place: at("/b"), max_age_nanos: None, max_bytes: None }
+}
+
+fn with_policy(change: impl FnOnce(&mut TargetPolicy)) -> PutTarget {
+    let mut policy = TargetPolicy::default();
+    change(&mut policy);
+    PutTarget { row: TargetRow { policy: Some(policy), ..target("hook").row }, replace: true }
+}
+
+fn foreign_directory(path: &str, mode: u32) -> Mkdir {
+    Mkdir { place: at(path), ownership: OwnerAndMode { uid: 7, gid: 7, mode, ..OWNER }, parents: false }
+}
+
+fn chmod(path: &str, mode: u32) -> SetAttr {
+    SetAttr { place: at(path), change: AttrChange { mode: Some(mode), ..AttrChange::default() } }
+}
+
+fn resize(place: PathRef, length: u64) -> Truncate {
+    let terms = ContentTerms { mtime: None, clear_suid: false, grace_nanos: 0, inline_max: ByteSize::new(99) };
+    Truncate { place, length, terms }
+}
+
+fn close(inode: InodeId) -> CloseHandles {
+    CloseHandles { closed: vec![ClosedHandles { inode, count: 1, writers: Some(1) }] }
+}
+
+fn begin_transfer() -> BeginTransfer {
+    BeginTransfer { place: at("/b"), source_time: None }
 }
 
 /// A bucket whose owner has subscribed a target to all events, and the session of a gateway.
@@ -57,30 +97,85 @@ impl SubscriptionFixture {
     }
 
     fn record(&self, next: u64, error: Option<&str>) -> RecordDelivery {
-        RecordDelivery { id: self.id, next, error: error.map(str::to_owned), release: false }
+        RecordDelivery { id: self.id, next, error: error.map(str::to_owned), release: false, detail: None }
+    }
+
+    fn claim(&mut self) {
+        self.run(ClaimSubscription { id: self.id, keeps_detail: Some(true) });
+    }
+
+    fn read(&self, limit: usize) -> SelectedEvents {
+        let start = NotificationStart::Record(DeliveryPosition::default());
+        notification::read_notifications(&self.cluster.state, AccessContext::SYSTEM, self.id, start, limit)
+            .expect("a page")
+    }
+
+    fn acknowledge(&self, DeliveryPosition { sequence, part, after }: DeliveryPosition) -> RecordDelivery {
+        RecordDelivery {
+            detail: Some(DeliveryDetail { part, after, state: DeliveryState::default() }),
+            ..self.record(sequence, None)
+        }
     }
 
     /// Reads and acknowledges the backlog.
     fn deliver(&mut self) -> Vec<SelectedEvent> {
-        self.run(ClaimSubscription { id: self.id });
+        self.claim();
         let mut events = Vec::new();
         loop {
-            let page = notification::read_notifications(&self.cluster.state, AccessContext::SYSTEM, self.id, 0, 2)
-                .expect("a page");
+            let page = self.read(2);
             events.extend(page.events);
-            self.run(self.record(page.cursor.next, None));
+            self.run(self.acknowledge(page.end));
             if page.is_last {
                 return events;
             }
         }
     }
 
+    /// Returns the type and the key of each record, with a star for a tree and a question mark for an incomplete file.
     fn deliver_lines(&mut self) -> Vec<String> {
-        self.deliver().iter().map(|event| format!("{:?} {}", event.event, event.key.escape_ascii())).collect()
+        let line = |event: &SelectedEvent| {
+            let flag = if event.is_tree {
+                "*"
+            } else if event.is_incomplete {
+                "?"
+            } else {
+                ""
+            };
+            format!("{:?} {}{flag}", event.event, event.key.escape_ascii())
+        };
+        self.deliver().iter().map(line).collect()
+    }
+
+    /// Replaces the rules with one for each prefix and suffix.
+    fn filter(&mut self, filters: &[(&str, &str)]) {
+        let rules = filters.iter().enumerate().map(|(number, (prefix, suffix))| {
+            let mut rule = NotificationRule::new(&number.to_string(), "hook", &ALL_EVENTS);
+            (rule.prefix, rule.suffix) = ((*prefix).to_owned(), (*suffix).to_owned());
+            rule
+        });
+        let command = SetNotificationRules { rules: rules.collect(), ..subscribe("bucket") };
+        self.cluster.run_as_uid(OWNER.uid, command).expect("valid rules");
+    }
+
+    /// Opens a file as a mount does.
+    fn open(&mut self, session: SessionId, path: &str) -> Option<InodeId> {
+        let create = Some(NewOpenFile { ownership: OWNER, layout: LAYOUT, exclusive: false });
+        let rights = HandleRights { read: false, write: true };
+        match self.cluster.run_in(session, OpenHandle { place: at(path), rights, create, is_writer: Some(true) }) {
+            Ok(Reply::Attributes { attributes }) => Some(attributes.inode),
+            _ => None,
+        }
     }
 
     fn trim(&mut self) {
-        self.run(TrimFeeds { limit: 99, space: ByteSize::gib(1) });
+        let space = ByteSize::gib(1);
+        while feed::needs_upkeep(&self.cluster.state, space, Timestamp::from_nanos(self.cluster.clock)) == Ok(true) {
+            self.run(TrimFeeds { limit: 99, space });
+        }
+    }
+
+    fn end_transfer(&self, is_complete: bool) -> EndTransfer {
+        EndTransfer { directory: self.cluster.stat("/b").inode, is_complete }
     }
 
     fn losses(&self) -> Vec<u64> {
@@ -171,9 +266,9 @@ fn users_cannot_act_as_operators_or_owners() {
     let commands: [Command; 5] = [
         target("own").into(),
         RemoveTarget { name: "hook".to_owned(), force: true }.into(),
-        ClaimSubscription { id }.into(),
+        ClaimSubscription { id, keeps_detail: None }.into(),
         fixture.record(0, None).into(),
-        SkipNotification { id, sequence: 0 }.into(),
+        SkipNotification { id, sequence: 0, record: None }.into(),
     ];
     for command in commands {
         assert!(matches!(fixture.cluster.run_as_uid(OWNER.uid, command), Err(Error::OnlySuperuser { .. })));
@@ -185,7 +280,7 @@ fn users_cannot_act_as_operators_or_owners() {
 fn lapsed_claim_is_taken_over_and_fenced() {
     let mut fixture = SubscriptionFixture::new(&[]);
     let other = fixture.cluster.open_session();
-    let claim = ClaimSubscription { id: fixture.id };
+    let claim = ClaimSubscription { id: fixture.id, keeps_detail: None };
     fixture.run(publish("k", None));
     fixture.run(claim.clone());
     assert!(!fixture.summary().is_due_for(Some(other)));
@@ -205,14 +300,14 @@ fn failures_back_off_until_the_event_is_skipped() {
     fixture.run(publish("refused", None));
     fixture.run(publish("next", None));
     for _ in 0..40 {
-        fixture.run(ClaimSubscription { id });
+        fixture.run(ClaimSubscription { id, keeps_detail: None });
         fixture.run(fixture.record(sequence, Some("400")));
         assert!(!fixture.summary().is_due_for(None));
         fixture.cluster.clock += 30 * SECOND_NANOS;
         assert!(fixture.summary().is_due_for(None));
     }
-    fixture.run(ClaimSubscription { id });
-    fixture.run(SkipNotification { id, sequence });
+    fixture.run(ClaimSubscription { id, keeps_detail: None });
+    fixture.run(SkipNotification { id, sequence, record: None });
     fixture.run(fixture.record(sequence, Some("400")));
     assert!(fixture.summary().is_due_for(None));
     assert_eq!(fixture.deliver_lines(), ["Put next"]);
@@ -228,7 +323,10 @@ fn deleted_bucket_delivers_its_backlog_and_leaves_nothing() {
         fixture.run(removal);
         fixture.run(CreateBucket { bucket: bucket(), place: at("/b"), ownership: OWNER });
         fixture.run(publish("unrelated", None));
-        assert_eq!(notification::rules(&fixture.cluster.state, AccessContext::SYSTEM, "bucket"), Ok(Vec::new()));
+        assert_eq!(
+            notification::rules(&fixture.cluster.state, AccessContext::SYSTEM, "bucket"),
+            Ok((Vec::new(), None))
+        );
         assert_eq!(fixture.deliver_lines(), ["Put k", "Delete k"]);
         fixture.run(RemoveTarget { name: "hook".to_owned(), force: false });
         fixture.trim();
@@ -253,7 +351,7 @@ fn feed_of_readers_is_independent_of_subscriptions() {
     assert_eq!((listed(&fixture), fixture.count_rows(b"!e")), (0, 1));
     assert_eq!(fixture.deliver_lines(), ["Put b"]);
     fixture.run(enable_feed());
-    fixture.run(SetNotificationRules { bucket: bucket(), rules: Vec::new() });
+    fixture.run(SetNotificationRules { bucket: bucket(), rules: Vec::new(), copy: None });
     assert_eq!((listed(&fixture), fixture.losses()), (1, Vec::new()));
 }
 
