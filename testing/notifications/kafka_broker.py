@@ -1,4 +1,4 @@
-"""The Kafka broker of the cookbook, with a second listener that requires TLS and SASL."""
+"""The Kafka broker of the cookbook, with further listeners that require SASL or a client certificate."""
 
 import os
 import subprocess
@@ -21,29 +21,38 @@ def java(*arguments: str | Path) -> list[str | Path]:
 
 
 class KafkaBroker:
-    """A formatted broker. `key_store` has its key and certificate in PEM."""
+    """A formatted broker. `key_store` has its key and certificate in PEM, and `authority` that of its clients.
 
-    def __init__(self, directory: Path, key_store: Path) -> None:
-        self.address, self.secure_address, controller = (f"127.0.0.1:{reserve_ports()}" for _ in range(3))
+    The broker with `number` 1 is also the controller, which the others name as `controller`.
+    """
+
+    def __init__(self, directory: Path, key_store: Path, authority: Path, number: int = 1, controller: str = "") -> None:
+        self.address, self.secure_address, self.mutual_address = (f"127.0.0.1:{reserve_ports()}" for _ in range(3))
+        self.controller = controller or f"127.0.0.1:{reserve_ports()}"
+        self.stores = (key_store, authority)
+        listeners = f"PLAINTEXT://{self.address},SASL_SSL://{self.secure_address},SSL://{self.mutual_address}"
         self.config = directory / "server.properties"
         self.log = directory / "kafka.log"
         self.process: subprocess.Popen[bytes] | None = None
         modules = "org.apache.kafka.common.security"
         settings = {
-            "process.roles": "broker,controller",
-            "node.id": 1,
-            "listeners": f"PLAINTEXT://{self.address},SASL_SSL://{self.secure_address},CONTROLLER://{controller}",
-            "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SASL_SSL:SASL_SSL,CONTROLLER:PLAINTEXT",
+            "process.roles": "broker" if controller else "broker,controller",
+            "node.id": number,
+            "listeners": listeners if controller else f"{listeners},CONTROLLER://{self.controller}",
+            "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SASL_SSL:SASL_SSL,SSL:SSL,CONTROLLER:PLAINTEXT",
             "controller.listener.names": "CONTROLLER",
-            "controller.quorum.voters": f"1@{controller}",
+            "controller.quorum.voters": f"1@{self.controller}",
             "log.dirs": directory / "logs",
             "ssl.keystore.type": "PEM",
             "ssl.keystore.location": key_store,
+            "ssl.truststore.type": "PEM",
+            "ssl.truststore.location": authority,
+            "listener.name.ssl.ssl.client.auth": "required",
             "sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
             "listener.name.sasl_ssl.plain.sasl.jaas.config": f'{modules}.plain.PlainLoginModule required user_{USER}="{PASSWORD}";',
         } | {f"listener.name.sasl_ssl.scram-sha-{bits}.sasl.jaas.config": f"{modules}.scram.ScramLoginModule required;" for bits in (256, 512)}
         self.config.write_text("".join(f"{name}={value}\n" for name, value in settings.items()))
-        users = [f"--add-scram=SCRAM-SHA-{bits}=[name={USER},password={PASSWORD}]" for bits in (256, 512)]
+        users = [f"--add-scram=SCRAM-SHA-{bits}=[name={USER},password={PASSWORD}]" for bits in (256, 512) if not controller]
         subprocess.run(java("kafka.tools.StorageTool", "format", "--config", self.config, "--cluster-id", CLUSTER_ID, *users), check=True)
 
     def start(self) -> None:

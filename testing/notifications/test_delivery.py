@@ -73,6 +73,7 @@ def test_refused_event_is_reported_and_skipped(cluster, bucket, webhook):
     webhook.answer = lambda request: 400 if "poison\n" in request.keys else 200
     stuck = {"pending": 31, "failing": True}
     wait_until("the event is isolated", lambda: stuck.items() <= bucket.subscription().items(), DELIVERY_TIMEOUT)
+    bucket.wait_for_error("HTTP status 400")
 
     finding = cluster.wait_for_finding("failed-notifications")
     for report in (finding["what"], cluster.report("status"), cluster.report("target", "ls"), cluster.page("/clients")):

@@ -1,7 +1,8 @@
 """Delivery to a real Kafka broker."""
 
 import json
-from contextlib import closing
+import signal
+from contextlib import ExitStack, closing
 
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
@@ -20,7 +21,8 @@ def broker(tmp_path_factory, authority):
     certificate = authority.issue_cert("127.0.0.1")
     key = load_pem_private_key(certificate.private_key_pem.bytes(), None).private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
     (directory / "server.pem").write_bytes(key + certificate.cert_chain_pems[0].bytes())
-    broker = KafkaBroker(directory, directory / "server.pem")
+    authority.cert_pem.write_to_path(directory / "ca.pem")
+    broker = KafkaBroker(directory, directory / "server.pem", directory / "ca.pem")
     try:
         broker.start()
         yield broker
@@ -89,3 +91,48 @@ def test_backlog_passes_a_quota_and_a_dead_bootstrap_server(cluster, bucket, bro
         cluster.run("fs", "touch", *(f"/s3/{key}" for key in keys))
         bucket.wait_until_delivered()
     assert {message.key.decode() for message in consume(broker, bucket.name, len(keys))} == set(keys)
+
+
+def test_client_certificate(cluster, bucket, broker, authority, ca_file):
+    create_topic(broker, bucket.name)
+    options = [f"--kafka={broker.mutual_address}", f"--topic={bucket.name}", "--tls", f"--ca-file={ca_file}"]
+    bucket.set_target(*options)
+    assert cluster.attempt("admin", "target", "test", bucket.name).returncode == 1
+    own, other = authority.issue_cert("gateway"), authority.issue_cert("other")
+    certificate, key = ca_file.with_name("gateway.pem"), ca_file.with_name("gateway.key")
+    # As Windows saves a bundle that begins with the issuer.
+    certificate.write_text((ca_file.read_bytes() + own.cert_chain_pems[0].bytes()).decode(), encoding="utf-16", newline="\r\n")
+    with pytest.raises(RuntimeError, match="holds no private key"):
+        bucket.set_target(*options, f"--cert-file={certificate}")
+    options += [f"--cert-file={certificate}", f"--key-file={key}"]
+    other.private_key_pem.write_to_path(key)
+    with pytest.raises(RuntimeError, match="has no usable key of the certificate"):
+        bucket.set_target(*options)
+    own.private_key_pem.write_to_path(key)
+    bucket.subscribe(*options)
+    bucket.put("k")
+    assert consume(broker, bucket.name, 1)[0].key.decode() == f"{bucket.name}/k"
+
+
+def test_frozen_broker_fails_no_request(bucket, broker, tmp_path_factory):
+    with ExitStack() as stack:
+        others = [KafkaBroker(tmp_path_factory.mktemp("kafka"), *broker.stores, number, broker.controller) for number in (2, 3)]
+        for other in others:
+            stack.callback(other.kill)
+            other.start()
+        with closing(KafkaAdminClient(bootstrap_servers=broker.address)) as admin:
+            admin.create_topics([NewTopic(bucket.name, -1, -1, replica_assignments={0: [1, 2], 1: [2, 3], 2: [3, 1]})])
+        # The timeout lets Kafka take its time to move the partitions. A request that waited for the frozen broker would exceed any.
+        brokers = ",".join(each.address for each in [*others, broker])
+        bucket.subscribe(f"--kafka={brokers}", f"--topic={bucket.name}", "--timeout=90s")
+        keys = [f"key-{number}" for number in range(24)]
+        bucket.put(*keys[:12])
+        bucket.wait_until_delivered()
+        last_error = bucket.subscription()["last_error_time"]
+        others[0].process.send_signal(signal.SIGSTOP)
+        bucket.put(*keys[12:])
+        bucket.wait_until_delivered()
+        status = bucket.subscription()
+        assert status["last_error_time"] == last_error or "no answer" not in status["last_error"], status
+        others[0].kill()
+        assert {message.key.decode() for message in consume(broker, bucket.name, len(keys))} == {f"{bucket.name}/{key}" for key in keys}

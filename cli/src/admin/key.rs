@@ -261,7 +261,7 @@ fn read_secret() -> Result<String, CliError> {
 }
 
 /// Resolves the owner of a new key, with the name if it is a cluster user. A bare uid is also used as the gid.
-async fn find_owner(client: &Client, text: &str) -> Result<(User, Option<String>), CliError> {
+pub(super) async fn find_owner(client: &Client, text: &str) -> Result<(User, Option<String>), CliError> {
     match (accounts::resolve(client, text, Precedence::Cluster).await?, text.parse()) {
         (Some(ResolvedUser::Cluster(account)), _) => Ok((account.user, Some(account.name))),
         (_, Ok(uid)) => Ok((User { uid, gid: uid, groups: Vec::new() }, None)),

@@ -1,19 +1,21 @@
 //! `ashlar admin target`: manages the targets of event notifications.
 
+mod backlog;
 mod options;
+mod policy;
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use access_keys::SealingKey;
-use client::objects::notification::target_arn;
+use client::objects::notification::{DeliveryHold, TargetPolicy, target_arn};
 use client::objects::{NotificationTarget, Objects, SubscriptionStatus};
 use client::{Client, Config};
 use event_targets::{TargetError, TargetSettings, generate_signing_secret};
 use serde::Serialize;
-use types::Printable;
+use types::{InodeId, Printable};
 
 use self::options::TargetOptions;
+use self::policy::PolicyOptions;
 use super::secrets_key::SecretsKeyArgs;
 use crate::base::exit::CliError;
 use crate::base::output::{Align, CommandOutput, Table, local_minutes, print_lines};
@@ -42,13 +44,34 @@ enum TargetCommand {
         #[command(flatten)]
         secrets_key: SecretsKeyArgs,
     },
-    /// Discard the event of a bucket that a target keeps refusing, and print it
+    /// Discard the record of a bucket that a target keeps refusing, and print it
     Skip {
         /// Name of the target
         name: String,
         /// Bucket whose notifications fail
         #[arg(long)]
         bucket: String,
+    },
+    /// Send a record for each existing object of a bucket that its rules select
+    Replay {
+        /// Name of the target
+        name: String,
+        /// Bucket whose objects are sent
+        #[arg(long)]
+        bucket: String,
+        /// Send only the keys that begin with this text
+        #[arg(long)]
+        prefix: Option<String>,
+    },
+    /// Send the records that a target has refused from this machine, and remove their files
+    Resend {
+        /// Name of the target
+        name: String,
+        /// Send only the records of this bucket
+        #[arg(long)]
+        bucket: Option<String>,
+        #[command(flatten)]
+        secrets_key: SecretsKeyArgs,
     },
     /// Remove a target
     Rm {
@@ -66,6 +89,8 @@ struct AddTargetArgs {
     name: String,
     #[command(flatten)]
     options: TargetOptions,
+    #[command(flatten)]
+    policy: PolicyOptions,
     /// Replace the settings if the target exists; undelivered events go to the new address
     #[arg(long)]
     replace: bool,
@@ -90,6 +115,11 @@ struct TargetJson<'a> {
     name: String,
     arn: String,
     address: String,
+    /// The uids whose buckets may use it; all if it is empty.
+    owners: Vec<u32>,
+    /// The inode of the directory for refused records.
+    refused_to: Option<u64>,
+    expand_trees: bool,
     subscriptions: Vec<&'a SubscriptionStatus>,
 }
 
@@ -100,18 +130,25 @@ pub(crate) async fn run(config: Config, file: Option<PathBuf>, args: TargetArgs)
 async fn execute(client: &Client, file: Option<&Path>, command: TargetCommand) -> Result<(), CliError> {
     let objects = client.objects();
     match command {
-        TargetCommand::Add(args) => add(&objects, &args.secrets_key.load(client, file).await?, *args).await,
+        TargetCommand::Add(args) => add(client, &args.secrets_key.load(client, file).await?, *args).await,
         TargetCommand::Ls { json } => list(&objects, json).await,
         TargetCommand::Test { name, secrets_key } => {
             test(&objects, &secrets_key.load(client, file).await?, &name).await
         }
-        TargetCommand::Skip { name, bucket } => skip(&objects, &name, &bucket).await,
+        TargetCommand::Skip { name, bucket } => backlog::skip(&objects, &name, &bucket).await,
+        TargetCommand::Replay { name, bucket, prefix } => {
+            backlog::replay(&objects, &name, &bucket, &prefix.unwrap_or_default()).await
+        }
+        TargetCommand::Resend { name, bucket, secrets_key } => {
+            backlog::resend(client, &secrets_key.load(client, file).await?, &name, bucket.as_deref()).await
+        }
         TargetCommand::Rm { name, force } => Ok(objects.remove_target(&name, force).await?),
     }
 }
 
-async fn add(objects: &Objects, key: &SealingKey, args: AddTargetArgs) -> Result<(), CliError> {
-    let AddTargetArgs { name, options, replace, json, .. } = args;
+async fn add(client: &Client, key: &SealingKey, args: AddTargetArgs) -> Result<(), CliError> {
+    let AddTargetArgs { name, options, policy, replace, json, .. } = args;
+    let objects = client.objects();
     let previous = objects.targets().await?.into_iter().find(|target| target.name == name);
     let mut added = AddedTargetJson { arn: target_arn(&name), secret: None };
     let settings = options.into_settings(|| {
@@ -125,7 +162,8 @@ async fn add(objects: &Objects, key: &SealingKey, args: AddTargetArgs) -> Result
         secret
     })?;
     let sealed = settings.seal(key, &name).map_err(|error| CliError::Usage(error.to_string()))?;
-    objects.put_target(&NotificationTarget { name, description: settings.description(), sealed }, replace).await?;
+    let target = NotificationTarget { name, description: settings.description(), sealed };
+    objects.put_target_with_policy(&target, policy.into_policy(client).await?, replace).await?;
     let mut out = CommandOutput::stdout();
     if json {
         out.json(&added)?;
@@ -140,8 +178,11 @@ async fn add(objects: &Objects, key: &SealingKey, args: AddTargetArgs) -> Result
 }
 
 async fn list(objects: &Objects, json: bool) -> Result<(), CliError> {
-    let (targets, subscriptions) = tokio::try_join!(objects.targets(), objects.subscriptions())?;
-    let line = |NotificationTarget { name, description, .. }| TargetJson {
+    let (targets, subscriptions) = tokio::try_join!(objects.targets_with_policies(), objects.subscriptions())?;
+    let line = |(NotificationTarget { name, description, .. }, policy): (_, TargetPolicy)| TargetJson {
+        refused_to: policy.refused_to.map(InodeId::get),
+        expand_trees: policy.expands_trees,
+        owners: policy.owners,
         arn: target_arn(&name),
         address: description,
         subscriptions: subscriptions.iter().filter(|status| status.target == name).collect(),
@@ -167,7 +208,13 @@ async fn list(objects: &Objects, json: bool) -> Result<(), CliError> {
 
 /// Describes the backlog and the last error of a subscription.
 pub(super) fn describe_state(status: &SubscriptionStatus) -> String {
-    let backlog = status.backlog();
+    let mut backlog = status.backlog();
+    if status.refused > 0 {
+        backlog += &format!("; {} refused", status.refused);
+    }
+    if status.hold == Some(DeliveryHold::Owner) {
+        backlog += "; stopped, because the owner may not use the target";
+    }
     match status.last_error.as_ref().map(Printable::new).zip(status.last_error_time) {
         Some((error, _)) if status.is_failing => format!("{backlog}; failing: {error}"),
         Some((error, time)) => format!("{backlog}; last error at {}: {error}", local_minutes(time)),
@@ -178,34 +225,9 @@ pub(super) fn describe_state(status: &SubscriptionStatus) -> String {
 async fn test(objects: &Objects, key: &SealingKey, name: &str) -> Result<(), CliError> {
     let NotificationTarget { description, sealed, .. } = objects.target(name).await?;
     let failure = |error: TargetError| CliError::Failed(format!("target {name} ({description}): {error}"));
-    let mut sender =
-        TargetSettings::open(key, name, &sealed).and_then(|settings| settings.sender()).map_err(failure)?;
+    let sender = TargetSettings::open(key, name, &sealed).and_then(|settings| settings.sender()).map_err(failure)?;
     sender.send_test().await.map_err(failure)?;
     let mut out = CommandOutput::stdout();
     out.line(format!("{description} has accepted a test event"))?;
-    out.flush()
-}
-
-async fn skip(objects: &Objects, name: &str, bucket: &str) -> Result<(), CliError> {
-    let not_failing = || {
-        CliError::Failed(format!(
-            "no notification from bucket {bucket} to target {name} is failing; see `ashlar admin target ls`"
-        ))
-    };
-    let find_failing = async || {
-        let mut subscriptions = objects.subscriptions().await?.into_iter();
-        subscriptions
-            .find(|status| status.is_failing && status.target == name && status.bucket == bucket)
-            .ok_or_else(not_failing)
-    };
-    let id = find_failing().await?.id;
-    let page = objects.read_notifications(id, None, 1, Duration::ZERO).await?;
-    // If a retry has succeeded in between, the page has a later event.
-    find_failing().await?;
-    objects.skip_notification(id, page.notifications.first().ok_or_else(not_failing)?.sequence).await?;
-    let mut out = CommandOutput::stdout();
-    for notification in &page.notifications {
-        out.line(format!("skipped {} {bucket}/{}", notification.event.name(), Printable::new(&notification.key)))?;
-    }
     out.flush()
 }

@@ -1,24 +1,30 @@
 //! Delivers event notifications. Every gateway polls for subscriptions with a backlog, and serves each for one turn.
 //!
-//! 1. A gateway sends only under a claim that it has just renewed, and one batch at a time.
+//! 1. A gateway sends only under a claim that it has just renewed, and the records of one key in their order.
 //! 2. The stored cursor passes only what the target has acknowledged, so a crash repeats notifications and loses none.
 //! 3. A turn ends at its first failure. A subscription without a turn costs the gateway nothing.
 
+mod pace;
+mod request;
 mod scheduler;
+mod targets;
 mod turn;
+mod window;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use access_keys::SealingKey;
-use client::objects::{Objects, SubscriptionStatus};
+use client::Client;
+use client::objects::SubscriptionStatus;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
 use self::scheduler::{DueTurn, TurnScheduler};
+use self::targets::TargetCache;
 use self::turn::DeliveryContext;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -34,9 +40,9 @@ pub(crate) struct NotificationDispatcher {
 }
 
 impl NotificationDispatcher {
-    pub(crate) fn new(objects: Objects, sealing_key: SealingKey, region: String, stop: CancellationToken) -> Self {
-        let context =
-            Arc::new(DeliveryContext { objects, sealing_key, region, stop, is_contended: AtomicBool::new(false) });
+    pub(crate) fn new(client: Client, sealing_key: SealingKey, region: String, stop: CancellationToken) -> Self {
+        let targets = TargetCache::new(client.objects(), sealing_key);
+        let context = Arc::new(DeliveryContext { client, targets, region, stop, is_contended: AtomicBool::new(false) });
         Self { context, waker: Arc::default(), turns: TurnScheduler::default() }
     }
 
@@ -55,8 +61,9 @@ impl NotificationDispatcher {
     async fn step(&mut self) {
         // Before the poll, so that its result includes the last cursor of each ended turn.
         self.turns.remove_ended();
+        self.context.targets.close_idle();
         let mut interval = POLL_INTERVAL;
-        match self.context.objects.due_subscriptions().await {
+        match self.context.client.objects().due_subscriptions().await {
             Ok(Some(due)) => self.start_turns(due),
             Ok(None) => interval = IDLE_POLL_INTERVAL,
             Err(error) => debug!(%error, "cannot list the subscriptions"),

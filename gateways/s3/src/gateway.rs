@@ -96,8 +96,7 @@ impl S3Gateway {
         let region = settings.region.clone();
         let md5_etags = settings.md5_etags;
         let stop = CancellationToken::new();
-        let dispatcher =
-            NotificationDispatcher::new(client.objects(), sealing_key.clone(), region.clone(), stop.clone());
+        let dispatcher = NotificationDispatcher::new(client.clone(), sealing_key.clone(), region.clone(), stop.clone());
         let rules_changed = dispatcher.waker();
         let context = OperationContext { buckets: buckets.clone(), root, region, md5_etags, rules_changed };
         let authorizer = S3Authorizer { identities: identities.clone(), buckets: buckets.clone() };

@@ -1,31 +1,20 @@
 //! Produces messages to a Kafka topic, with `acks=all`.
 
-use std::collections::BTreeMap;
+mod producer;
+
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
 
-use chrono::DateTime;
-use futures::future::try_join_all;
 use http::uri::Authority;
-use rskafka::BackoffConfig;
-use rskafka::client::partition::{Compression, PartitionClient, UnknownTopicHandling};
-use rskafka::client::{Client, ClientBuilder, Credentials, SaslConfig};
-use rskafka::record::Record;
-use rustls::ClientConfig;
 use serde::{Deserialize, Serialize};
-use tokio::sync::OnceCell;
 
+use self::producer::KafkaSink;
 use crate::credential::TargetCredential;
 use crate::error::TargetError;
-use crate::sink::{MessageSink, TargetMessage, TargetSender};
-use crate::trust;
+use crate::sink::{self, TargetSender};
+use crate::trust::{self, ClientCertificate};
 
 /// With keys of 1,024 bytes, a batch stays below the default `message.max.bytes` of a broker.
 const RECORDS_PER_SEND: usize = 128;
-/// The time for which the library retries. Later attempts are the caller's, which reports the errors.
-const RETRY_DEADLINE: Duration = Duration::from_secs(1);
-/// The maximum size of a broker's response. The largest is the list of all topics.
-const MAX_RESPONSE: usize = 32 << 20;
 const MAX_TOPIC: usize = 249;
 
 /// The settings of a Kafka topic.
@@ -39,6 +28,11 @@ pub struct KafkaSettings {
     /// The trusted certificates in PEM, instead of those of the system.
     pub authorities: Option<String>,
     pub login: Option<KafkaLogin>,
+    /// The time for one request in seconds, instead of 20. Older gateways accept the settings only without the optional fields.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeout: Option<u16>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<ClientCertificate>,
 }
 
 /// The SASL credentials of a producer.
@@ -75,74 +69,9 @@ impl KafkaSettings {
         if !(1..=MAX_TOPIC).contains(&self.topic.len()) || !self.topic.bytes().all(is_legal) {
             return Err(TargetError::Settings("a topic has 1 to 249 letters, digits, dots, hyphens and underscores"));
         }
-        let tls = Arc::new(trust::client_config(self.tls, self.authorities.as_deref())?);
-        let sink = Box::new(KafkaSink { settings: self.clone(), tls, producer: OnceCell::new() });
-        Ok(TargetSender { sink, records_per_message: 1, messages_per_send: RECORDS_PER_SEND })
-    }
-}
-
-struct KafkaSink {
-    settings: KafkaSettings,
-    tls: Arc<ClientConfig>,
-    producer: OnceCell<TopicProducer>,
-}
-
-impl KafkaSink {
-    async fn connect(&self) -> Result<TopicProducer, TargetError> {
-        let KafkaSettings { brokers, topic, tls, login, .. } = self.settings.clone();
-        let backoff = BackoffConfig { deadline: Some(RETRY_DEADLINE), ..BackoffConfig::default() };
-        let mut builder =
-            ClientBuilder::new(brokers).client_id("ashlar").max_message_size(MAX_RESPONSE).backoff_config(backoff);
-        if tls {
-            builder = builder.tls_config(Arc::clone(&self.tls));
-        }
-        if let Some(KafkaLogin { mechanism, user, password }) = login {
-            let credentials = Credentials::new(user, password.0);
-            builder = builder.sasl_config(match mechanism {
-                SaslMechanism::Plain => SaslConfig::Plain(credentials),
-                SaslMechanism::ScramSha256 => SaslConfig::ScramSha256(credentials),
-                SaslMechanism::ScramSha512 => SaslConfig::ScramSha512(credentials),
-            });
-        }
-        let client = builder.build().await.map_err(TargetError::transport)?;
-        let topics = client.list_topics().await.map_err(TargetError::transport)?;
-        let Some(found) = topics.iter().find(|found| found.name == topic && !found.partitions.is_empty()) else {
-            return Err(TargetError::NoTopic(topic));
-        };
-        Ok(TopicProducer { client, topic, partitions: found.partitions.iter().map(|_| OnceCell::new()).collect() })
-    }
-}
-
-#[async_trait::async_trait]
-impl MessageSink for KafkaSink {
-    async fn send(&mut self, messages: Vec<TargetMessage<'_>>) -> Result<(), TargetError> {
-        let producer = self.producer.get_or_try_init(|| self.connect()).await?;
-        // A broker may refuse or expire a record with the time of an old change.
-        let timestamp = DateTime::UNIX_EPOCH + UNIX_EPOCH.elapsed().unwrap_or_default();
-        let mut batches: BTreeMap<usize, Vec<Record>> = BTreeMap::new();
-        for TargetMessage { key, body } in messages {
-            let record =
-                Record { key: Some(key.to_vec()), value: Some(body.into()), headers: BTreeMap::new(), timestamp };
-            batches.entry(crc32fast::hash(key) as usize % producer.partitions.len()).or_default().push(record);
-        }
-        try_join_all(batches.into_iter().map(|(partition, records)| producer.produce(partition, records)))
-            .await
-            .map(drop)
-    }
-}
-
-struct TopicProducer {
-    client: Client,
-    topic: String,
-    /// Each has a connection of its own, which is opened on its first use.
-    partitions: Vec<OnceCell<PartitionClient>>,
-}
-
-impl TopicProducer {
-    async fn produce(&self, partition: usize, records: Vec<Record>) -> Result<(), TargetError> {
-        let connect =
-            || self.client.partition_client(self.topic.clone(), partition as i32, UnknownTopicHandling::Retry);
-        let client = self.partitions[partition].get_or_try_init(connect).await.map_err(TargetError::transport)?;
-        client.produce(records, Compression::NoCompression).await.map(drop).map_err(TargetError::transport)
+        let tls = Arc::new(trust::client_config(self.tls, self.authorities.as_deref(), self.certificate.as_ref())?);
+        let sink = Box::new(KafkaSink::new(self.clone(), tls));
+        let timeout = sink::timeout_of(self.timeout)?;
+        Ok(TargetSender { sink, records_per_message: 1, messages_per_send: RECORDS_PER_SEND, parallel: 1, timeout })
     }
 }

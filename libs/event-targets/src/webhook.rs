@@ -1,6 +1,6 @@
 //! Posts messages to a URL, signed as the Standard Webhooks specification defines.
 
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD, URL_SAFE_NO_PAD};
@@ -19,15 +19,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::credential::TargetCredential;
 use crate::error::TargetError;
-use crate::sink::{MessageSink, TargetMessage, TargetSender};
-use crate::trust;
+use crate::sink::{self, MessageSink, TargetMessage, TargetSender};
+use crate::trust::{self, ClientCertificate};
 
 /// The maximum number of records in one request.
 pub const MAX_BATCH: u16 = 1000;
+const MAX_PARALLEL: u16 = 64;
 const SECRET_PREFIX: &str = "whsec_";
 const MIN_SECRET_BYTES: usize = 24;
 /// The bytes of a response after which the connection is closed instead of being reused.
 const MAX_RESPONSE: usize = 64 << 10;
+/// The same for the time that its body takes. A body without a length ends only with its connection.
+const BODY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The settings of a webhook.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +46,14 @@ pub struct WebhookSettings {
     pub batch: u16,
     /// The trusted certificates in PEM, instead of those of the system.
     pub authorities: Option<String>,
+    /// The time for one request in seconds, instead of 20. Older gateways accept the settings only without the optional fields.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeout: Option<u16>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<ClientCertificate>,
+    /// The number of requests that a subscription may have in flight, instead of 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parallel: Option<u16>,
 }
 
 impl WebhookSettings {
@@ -55,6 +66,10 @@ impl WebhookSettings {
         if !(1..=MAX_BATCH).contains(&self.batch) {
             return Err(TargetError::Settings("a batch has 1 to 1000 records"));
         }
+        let parallel = self.parallel.unwrap_or(1);
+        if !(1..=MAX_PARALLEL).contains(&parallel) {
+            return Err(TargetError::Settings("--parallel must be between 1 and 64"));
+        }
         let digits = self.secret.0.trim_start_matches(SECRET_PREFIX).trim_end_matches('=');
         let secret = STANDARD_NO_PAD.decode(digits).unwrap_or_default();
         if secret.len() < MIN_SECRET_BYTES {
@@ -64,7 +79,11 @@ impl WebhookSettings {
         }
         let authorization = self.token.as_ref().map(|token| format!("Bearer {}", token.0).try_into()).transpose();
         let authorization = authorization.map_err(|_| TargetError::Settings("the token must be one line of text"))?;
-        let tls = trust::client_config(url.scheme() == Some(&Scheme::HTTPS), self.authorities.as_deref())?;
+        let tls = trust::client_config(
+            url.scheme() == Some(&Scheme::HTTPS),
+            self.authorities.as_deref(),
+            self.certificate.as_ref(),
+        )?;
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
@@ -73,7 +92,8 @@ impl WebhookSettings {
         let client = Client::builder(TokioExecutor::new()).build(connector);
         let sink =
             Box::new(WebhookSink { client, url, key: hmac::Key::new(hmac::HMAC_SHA256, &secret), authorization });
-        Ok(TargetSender { sink, records_per_message: self.batch.into(), messages_per_send: 1 })
+        let (parallel, timeout) = (parallel.into(), sink::timeout_of(self.timeout)?);
+        Ok(TargetSender { sink, records_per_message: self.batch.into(), messages_per_send: 1, parallel, timeout })
     }
 }
 
@@ -128,12 +148,15 @@ impl WebhookSink {
 
 #[async_trait::async_trait]
 impl MessageSink for WebhookSink {
-    async fn send(&mut self, messages: Vec<TargetMessage<'_>>) -> Result<(), TargetError> {
+    async fn send(&self, messages: Vec<TargetMessage<'_>>) -> Result<(), TargetError> {
         for message in messages {
             let response = self.client.request(self.request(message.body)).await.map_err(TargetError::transport)?;
             match response.status() {
                 // The status is the acknowledgement. The body is read only to keep the connection.
-                status if status.is_success() => _ = Limited::new(response.into_body(), MAX_RESPONSE).collect().await,
+                status if status.is_success() => {
+                    let body = Limited::new(response.into_body(), MAX_RESPONSE).collect();
+                    tokio::spawn(tokio::time::timeout(BODY_TIMEOUT, body));
+                }
                 status if status.is_redirection() => return Err(TargetError::Redirect(status)),
                 status => return Err(TargetError::Status(status)),
             }

@@ -3,8 +3,11 @@
 use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use event_targets::{KafkaLogin, KafkaSettings, SaslMechanism, TargetCredential, TargetSettings, WebhookSettings};
+use event_targets::{
+    ClientCertificate, KafkaLogin, KafkaSettings, SaslMechanism, TargetCredential, TargetSettings, WebhookSettings,
+};
 
 use crate::base::exit::{CliError, reason};
 
@@ -25,6 +28,12 @@ pub(super) struct TargetOptions {
     /// Maximum number of records in one request to the webhook
     #[arg(long, value_name = "N", default_value_t = 1, conflicts_with = "kafka")]
     batch: u16,
+    /// Maximum number of requests that one bucket has in flight to the webhook; each key keeps its order [default: 1]
+    #[arg(long, value_name = "N", conflicts_with = "kafka")]
+    parallel: Option<u16>,
+    /// Time for one request [default: 20s]
+    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+    timeout: Option<Duration>,
     /// Produce the events to Kafka, through these brokers
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', group = "kind", requires = "topic")]
     kafka: Vec<String>,
@@ -47,6 +56,12 @@ pub(super) struct TargetOptions {
     /// File with the certificates to trust, in PEM [default: those of each gateway's system]
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
+    /// File with the client certificate that the gateways present, in PEM
+    #[arg(long, value_name = "FILE")]
+    cert_file: Option<PathBuf>,
+    /// File with the key of that certificate, in PEM [default: the file of the certificate]
+    #[arg(long, value_name = "FILE", requires = "cert_file")]
+    key_file: Option<PathBuf>,
 }
 
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
@@ -65,6 +80,10 @@ impl TargetOptions {
         default_secret: impl FnOnce() -> TargetCredential,
     ) -> Result<TargetSettings, CliError> {
         let authorities = self.ca_file.as_deref().map(read_authorities).transpose()?;
+        let read_certificate = |file: &Path| ClientCertificate::read(file, self.key_file.as_deref().unwrap_or(file));
+        let certificate = self.cert_file.as_deref().map(read_certificate).transpose();
+        let certificate = certificate.map_err(|error| CliError::Usage(error.to_string()))?;
+        let timeout = self.timeout.map(|timeout| timeout.as_secs().try_into().unwrap_or(u16::MAX));
         if let Some(url) = self.webhook {
             return Ok(TargetSettings::Webhook(WebhookSettings {
                 url: TargetCredential(url),
@@ -77,6 +96,9 @@ impl TargetOptions {
                 token: self.token_file.as_deref().map(read_token).transpose()?,
                 batch: self.batch,
                 authorities,
+                timeout,
+                certificate,
+                parallel: self.parallel.filter(|parallel| *parallel != 1),
             }));
         }
         let mechanism = self.sasl.map(|choice| match choice {
@@ -97,6 +119,8 @@ impl TargetOptions {
             tls: self.tls,
             authorities,
             login,
+            timeout,
+            certificate,
         }))
     }
 }

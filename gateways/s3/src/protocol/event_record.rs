@@ -15,7 +15,7 @@ pub(crate) struct RecordSource<'a> {
 
 impl RecordSource<'_> {
     pub(crate) fn record(&self, notification: &Notification) -> EventRecord {
-        let sequencer = format!("{:016X}", notification.sequence);
+        let sequencer = format!("{:016X}", notification.sequencer);
         let mut object = json!({ "key": encode_key(&notification.key), "sequencer": sequencer });
         if notification.event.is_creation() {
             object["size"] = notification.length.get().into();
@@ -46,8 +46,10 @@ impl RecordSource<'_> {
                 "object": object,
             },
         });
-        if notification.is_tree {
-            record["ashlar"] = json!({ "tree": true });
+        for (flag, is_set) in [("tree", notification.is_tree), ("incomplete", notification.is_incomplete)] {
+            if is_set {
+                record["ashlar"][flag] = true.into();
+            }
         }
         EventRecord { key: [self.bucket.as_bytes(), b"/", &notification.key].concat(), json: record.to_string() }
     }
