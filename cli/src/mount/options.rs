@@ -12,6 +12,9 @@ use types::{ByteSize, Path};
 
 use crate::base::exit::CliError;
 
+/// The timeout that stands for none. Deadlines are computed from it, so it cannot be the greatest duration.
+const NEVER: Duration = Duration::from_secs(365 * 24 * 3600);
+
 /// One mount option.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum MountOption {
@@ -132,9 +135,10 @@ impl FromStr for MountOption {
             "offsets" if value == "stable" => Self::DirectoryOffsets(DirectoryOffsets::Stable),
             "offsets" if value == "short" => Self::DirectoryOffsets(DirectoryOffsets::Short),
             "offsets" => return Err(needs_value("short or offsets=stable")),
+            "timeout" if value == "never" => Self::Timeout(NEVER),
             "timeout" => match types::duration::parse(value) {
                 Ok(timeout) if !timeout.is_zero() => Self::Timeout(timeout),
-                _ => return Err(needs_value("30s")),
+                _ => return Err(needs_value("30s or timeout=never")),
             },
             "attr_timeout" => Self::AttrTimeout(types::duration::parse(value).map_err(|_| needs_value("1s"))?),
             "write_memory" => Self::WriteMemory(size()?),
