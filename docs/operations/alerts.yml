@@ -309,8 +309,16 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $value }} subscriptions have lost notifications."
-          runbook: "`ashlar admin doctor` names the buckets. Let their consumers list them again, then run `ashlar admin acknowledge`."
+          runbook: "`ashlar admin doctor` names the buckets. Run `ashlar admin target replay` for each, and then `ashlar admin acknowledge`."
           runbook_url: runbook.md#lost-notifications
+      - alert: AshlarNotificationsRefused
+        expr: min by (bucket, target) (ashlar_namenode_subscription_refused_records) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.target }} has refused {{ $value }} notifications of {{ $labels.bucket }}."
+          runbook: "Repair the consumer, then run `ashlar admin target resend`."
+          runbook_url: runbook.md#refused-notifications
       - alert: AshlarMirrorLate
         expr: min by (directory) (ashlar_namenode_mirror_lag_seconds) > 2 * max by (directory) (ashlar_namenode_mirror_interval_seconds) + 600
         for: 5m
