@@ -56,7 +56,7 @@ pub struct SubscriptionStatus {
     pub hold: Option<DeliveryHold>,
     /// The number of its records that wait in the target's directory for refused records.
     pub refused: u64,
-    /// What the last gateway has recorded. It is `None` until one of cluster level 5 has claimed the subscription.
+    /// The stored state of the sender. It is `None` until a gateway of cluster level 5 has claimed the subscription.
     #[serde(skip)]
     pub state: Option<DeliveryState>,
 }

@@ -9,7 +9,7 @@ use types::{ByteSize, ClusterLevel, FeedId, InodeId, SubscriptionId, Timestamp, 
 
 use crate::model::inode::{InodeKind, InodeRow};
 
-/// The level from which events tell complete files from open ones, and subscriptions keep the state of their delivery.
+/// The level from which events distinguish complete files from open ones, and subscriptions keep the state of their delivery.
 pub(crate) const COMPLETE_EVENTS: ClusterLevel = ClusterLevel::new(5);
 
 /// The settings and the extent of a change feed.

@@ -34,7 +34,7 @@ pub(crate) struct TransferBucket {
 /// A path that a transfer has touched.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct TouchedRow {
-    /// What was there before the first step.
+    /// The entry at this path before the first step.
     #[n(0)]
     pub(crate) before: Option<EntryState>,
     /// Whether a directory with entries has arrived there, or has left.

@@ -103,7 +103,7 @@ pub fn read_notifications(
     })
 }
 
-/// Returns a user with the groups of its account. The group of a bucket's directory says nothing about its owner.
+/// Returns a user with the groups of its account. The owner of a directory need not be in its group.
 fn principal_of(view: &dyn View, uid: u32) -> Result<Principal, ViewError> {
     let without_groups = Principal { uid, gid: NO_GROUP, groups: Vec::new(), path_check: None, verbatim: None };
     Ok(account_ids::user_with_uid(view, uid)?.map_or(without_groups, |(_, user)| user.principal))

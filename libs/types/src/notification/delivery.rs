@@ -29,7 +29,7 @@ impl DeliveryPosition {
     }
 }
 
-/// What a gateway leaves for the next one that serves a subscription.
+/// The state of a sender, which is stored so that the next gateway can continue with it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
 pub struct DeliveryState {
     /// The number of records for the next request, or 0 before the first one.
