@@ -17,6 +17,7 @@ use types::{Code, ErrorClass, InodeId, SessionId, Timestamp};
 
 use crate::error::{Cause, Error};
 use crate::outage::Outage;
+use crate::registry::WriterRegistry;
 use crate::renewal::SessionRenewal;
 use crate::verdict::RetryVerdict;
 
@@ -65,6 +66,7 @@ pub(crate) struct Uploader {
     /// The same client, bound to the session under which locks are held.
     session_client: Mutex<Option<(SessionId, Client)>>,
     pub(crate) renewal: OnceLock<Arc<dyn SessionRenewal>>,
+    pub(crate) registry: OnceLock<Arc<dyn WriterRegistry>>,
     outage: Arc<Outage>,
     /// The time that callers wait while no file makes progress.
     pub(crate) timeout: Duration,
@@ -80,6 +82,7 @@ impl Uploader {
             client: client.with_op_timeout(FOREVER),
             session_client: Mutex::default(),
             renewal: OnceLock::new(),
+            registry: OnceLock::new(),
             outage,
             timeout,
             last_progress: Mutex::new(Instant::now()),
@@ -113,6 +116,15 @@ impl Uploader {
             Some((cached_session, client)) if *cached_session == session => client.clone(),
             // Cached, because a client returns its preallocated blocks when it is dropped.
             _ => cached.insert((session, self.client.under_session(session))).1.clone(),
+        }
+    }
+
+    /// Returns the client that commits data of a file. Without the session of a lock, it is bound to that of the writer's handle:
+    /// a commit that overtook the handle of a new session would tell subscribers that the file is complete.
+    pub(crate) async fn commit_client(&self, inode: InodeId, session: Option<SessionId>) -> Client {
+        match (session, self.registry.get()) {
+            (None, Some(registry)) => self.client(registry.session_of(inode).await),
+            _ => self.client(session),
         }
     }
 

@@ -14,6 +14,7 @@ use crate::file::{BufferedFile, FileContext};
 use crate::losses::Losses;
 use crate::memory::MemoryBudget;
 use crate::outage::Outage;
+use crate::registry::WriterRegistry;
 use crate::renewal::SessionRenewal;
 use crate::reports;
 use crate::uploader::Uploader;
@@ -51,6 +52,11 @@ impl WriteBack {
     /// Lets buffered data outlive its session if the lock can be taken again. The engine must have only one file.
     pub fn renew_sessions_with(&self, renewal: Arc<dyn SessionRenewal>) {
         self.context.uploader.renewal.set(renewal).expect("session renewal is configured only once");
+    }
+
+    /// Makes commits wait for the handle of their writer after a session has ended.
+    pub fn follow_writers_of(&self, registry: Arc<dyn WriterRegistry>) {
+        self.context.uploader.registry.set(registry).expect("the registry is configured only once");
     }
 
     /// Starts to report kept and lost writes to the namenodes. `reporter` describes this interface to an operator.

@@ -136,8 +136,10 @@ impl FileTable {
         let fence = (options.lost_locks == FencingScope::Mount).then(|| MountFence::new(next_handle.clone()));
         let write_back =
             WriteBack::new(&client, coherence.clone(), outage.clone(), options.write_memory, options.timeout);
+        let holds = HoldRegistry::new(client.with_op_timeout(FOREVER), coherence.clone());
+        write_back.follow_writers_of(holds.clone());
         Self {
-            holds: HoldRegistry::new(client.with_op_timeout(FOREVER), coherence.clone()),
+            holds,
             closed: ClosedFiles::default(),
             open_ahead: OpenAhead::new(client.clone(), coherence.clone()),
             accesses: AccessTimeBuffer::new(client.clone(), options.access_times == AccessTimes::Strict),

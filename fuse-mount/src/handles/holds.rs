@@ -16,12 +16,12 @@ use std::time::{Duration, Instant};
 
 use client::{Client, HandleOptions};
 use futures::FutureExt as _;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use nonpoison::{Mutex, MutexGuard};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot, watch};
 use tracing::debug;
 use types::{Code, InodeId, SessionId};
-use write_back::{Actor, AttributeCache as _};
+use write_back::{Actor, AttributeCache as _, WriterRegistry};
 
 use crate::coherence::{CacheTicket, Coherence};
 use crate::handles::registration::{HeldFile, HoldAccess, Registration, Releases};
@@ -282,6 +282,7 @@ impl HoldRegistry {
         let mut lost = Vec::new();
         for (inode, held) in held.iter_mut().filter(|(_, held)| held.belongs_to(session)) {
             held.registration = None;
+            held.renewals += 1;
             lost.push(*inode);
         }
         drop(state);
@@ -381,6 +382,9 @@ impl HoldRegistry {
             // Boxed, because thousands of postponed tasks may wait at a time.
             Box::pin(holds.register(inode, opener)).await;
             let mut state = holds.lock();
+            if let Some(held) = state.held.get_mut(&inode) {
+                held.renewals = held.renewals.saturating_sub(1);
+            }
             state.registering.remove(&number);
             holds.registered.send_replace(state.registering.first().copied().unwrap_or(state.next));
         });
@@ -435,6 +439,22 @@ impl HoldRegistry {
                 Err(error) => debug!(%error, files = files.len(), "cannot report closed files"),
             }
         }
+    }
+}
+
+impl WriterRegistry for HoldRegistry {
+    fn session_of(&self, inode: InodeId) -> BoxFuture<'_, Option<SessionId>> {
+        Box::pin(async move {
+            let mut registered = self.registered.subscribe();
+            loop {
+                let (renewals, registration) =
+                    self.lock().held.get(&inode).map(|held| (held.renewals, held.registration))?;
+                if renewals == 0 {
+                    return registration.filter(|known| known.access == HoldAccess::Write).map(|known| known.session);
+                }
+                registered.changed().await.expect("self owns the sender");
+            }
+        })
     }
 }
 

@@ -31,6 +31,8 @@ pub(super) struct HeldFile {
     pub(super) writers: u32,
     pub(super) actor: Actor,
     pub(super) registration: Option<Registration>,
+    /// The number of registrations in progress that replace one of an ended session.
+    pub(super) renewals: u32,
     /// The time and ticket of the last close; `None` while the file is open.
     pub(super) closed: Option<(Instant, CacheTicket)>,
 }

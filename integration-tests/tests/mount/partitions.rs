@@ -97,3 +97,47 @@ async fn failed_write_replaces_no_later_content() -> Result<()> {
     local.finish().await?;
     cluster.finish(&[]).await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kept_data_does_not_make_an_open_file_complete() -> Result<()> {
+    if crate::skipped("kept_data_does_not_make_an_open_file_complete") {
+        return Ok(());
+    }
+    let (cluster, link, remote, local) = start("timeout=90s").await?;
+    let admin = cluster.client().await?.admin();
+    cluster.ashlar(&["fs", "feed", "enable", "/"])?;
+    let mut files = Vec::new();
+    for (name, is_append) in [("written", false), ("appended", true)] {
+        let file = File::options().create(true).write(true).append(is_append).open(remote.path().join(name))?;
+        append_synced(&file)?;
+        files.push(file);
+    }
+    // Reading commits the deferred changes.
+    ensure!(cluster.ashlar(&["fs", "cat", "/written", "/appended"])? == LINE.repeat(2));
+    let sessions = admin.sessions().await?;
+    link.set(LinkState::Down);
+    let write = |file: File| tokio::task::spawn_blocking(move || append_synced(&file).map(|()| file));
+    let writers: Vec<_> = files.into_iter().map(write).collect();
+    until("the session of the mount has expired", async || {
+        let remaining = admin.sessions().await?;
+        Ok(sessions.iter().any(|old| remaining.iter().all(|session| session.id != old.id)))
+    })
+    .await?;
+    link.set(LinkState::Up);
+    let mut files = Vec::new();
+    for writer in writers {
+        files.push(writer.await??);
+    }
+    let complete = || {
+        let events = cluster.ashlar(&["fs", "watch", "--json", "--once", "--from-oldest", "/"])?;
+        let events = events.lines().map(serde_json::from_str).collect::<Result<Vec<serde_json::Value>, _>>()?;
+        let is_complete = |event: &&serde_json::Value| event["writing"] == false && event["cause"] == "request";
+        anyhow::Ok(events.iter().filter(is_complete).filter(|event| event["event"] == "written").count())
+    };
+    ensure!(complete()? == 0, "an open file was reported as complete");
+    drop(files);
+    until("both files are complete", async || Ok(complete()? == 2)).await?;
+    remote.finish().await?;
+    local.finish().await?;
+    cluster.finish(&[]).await
+}

@@ -131,7 +131,7 @@ impl BufferedFile {
         options: ContentOptions,
     ) -> Result<Attributes, Error> {
         self.check_not_discarded().await?;
-        let client = self.writer(&self.context.uploader.client(session));
+        let client = self.writer(&self.context.uploader.commit_client(self.inode, session).await);
         match store::append(&client, self.commit_target(), data.clone(), options).await {
             // The cluster cannot report the outcome. Equal content would prove nothing, but a file that is too short does.
             Err(error) if session.is_none() && error.code() == Code::Unknown => {

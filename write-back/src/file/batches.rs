@@ -87,7 +87,11 @@ impl BufferedFile {
         loop {
             self.upload(plan, session).await?;
             let commit = async {
-                let mut client = self.writer(&uploader.client(session));
+                let mut client = self.writer(&match checkpoint {
+                    // A journal marks its file as open, and ends with its own session.
+                    Some(_) => uploader.client(session),
+                    None => uploader.commit_client(self.inode, session).await,
+                });
                 // A lock or a journal already keeps other clients from writing these bytes.
                 if session.is_none() && checkpoint.is_none() {
                     client = client.guarded_by(guard, options.mtime).await?;
