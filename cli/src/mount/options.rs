@@ -239,6 +239,13 @@ mod tests {
     }
 
     #[test]
+    fn timeout_can_be_never() {
+        let mut options = FuseOptions::default();
+        "timeout=never".parse::<MountOption>().expect("valid option").apply(&mut options, &mut Vec::new());
+        assert!(options.timeout > Duration::from_hours(300 * 24));
+    }
+
+    #[test]
     fn invalid_option_error_has_suggestion_or_example() {
         let parse_error = |text: &str| text.parse::<MountOption>().expect_err("invalid option");
         assert_eq!(

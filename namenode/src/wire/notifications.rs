@@ -144,3 +144,20 @@ fn event(event: SelectedEvent) -> v1::Notification {
         is_incomplete: event.is_incomplete,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn owners_and_positions_are_limited() {
+        for (excess, is_valid) in [(0, true), (1, false)] {
+            let mut policy = TargetPolicy::default();
+            policy.owners = vec![1; MAX_OWNERS + excess];
+            let target = v1::Target { name: "hook".to_owned(), policy: Some(policy.into()), ..Default::default() };
+            assert_eq!(put_target(v1::PutTarget { target: Some(target), replace: false }).is_ok(), is_valid);
+            let after = Some(vec![b'a'; MAX_POSITION_PATH + excess]);
+            assert_eq!(position(Some(v1::DeliveryPosition { after, ..Default::default() })).is_ok(), is_valid);
+        }
+    }
+}

@@ -1,6 +1,7 @@
 //! Notifications report finished files, results of transfers, and all keys that become listable.
 
 use super::*;
+use crate::model::limits::MAX_TRANSFERS;
 
 #[test]
 fn file_is_reported_once_when_its_last_writer_ends() {
@@ -107,6 +108,17 @@ fn transfer_reports_its_result() {
         fixture.trim();
         assert_eq!(fixture.deliver_lines(), ["Delete gone".to_owned(), format!("Put new{flag}")]);
         assert_eq!(fixture.summary().pending, 0);
+    }
+}
+
+#[test]
+fn transfers_are_limited() {
+    let mut fixture = SubscriptionFixture::new(&[]);
+    for number in 0..=MAX_TRANSFERS {
+        let path = format!("/b/{number}");
+        fixture.run(mkdir(&path));
+        let begun = fixture.cluster.run_in(fixture.gateway, BeginTransfer { place: at(&path), source_time: None });
+        assert_eq!(begun.is_ok(), number < MAX_TRANSFERS);
     }
 }
 
