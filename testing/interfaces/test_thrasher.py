@@ -7,6 +7,7 @@ from collections import Counter
 from dataclasses import replace
 
 import pytest
+from harness.webhook_server import WebhookRequest, key_of
 from thrasher import trial
 from thrasher.checks import Check
 from thrasher.expected import Row, check_row
@@ -201,12 +202,60 @@ def test_event_from_a_private_directory_violates_permissions(world, monkeypatch)
     assert "permissions: the feed shows 'd/a', which member" in str(replay(world, FEED_STEPS))
 
 
-def test_lost_notification_violates_feed(world, monkeypatch):
-    steps = parse_steps("root s3 Subscribe()") + FEED_STEPS[1:]
+NOTIFIED_STEPS = parse_steps("""
+    owner s3 Subscribe(options=('--refused-to=/refused',))
+    owner mount OpenWriter(slot=0, path='a', size=100, fill=1)
+    root cli CatchUp()
+    owner mount FinishWriter(slot=0, path='a', size=1, fill=2, is_dropped=False)
+    root cli Mkdir(path='d')
+    root cli Chmod(path='d', mode='700')
+    root cli Write(path='d/a', size=5, fill=3)
+    root cli CatchUp()
+    root cli Chmod(path='d', mode='755')
+""")
+
+
+def changed(record, **fields):
+    return record | {"s3": record["s3"] | {"object": record["s3"]["object"] | fields}}
+
+
+# Each gives the records that a faulty cluster would send in place of one.
+@pytest.mark.parametrize(
+    ("forge", "violation"),
+    [
+        (lambda record: [record], None),
+        (lambda record: [] if "ashlar" in record else [record], "feed: 'd/a' has the size 5, and in the shuffled copy None"),
+        (lambda record: [changed(record, size=100), record] if key_of(record) == "a" else [record], "with which no writer has left it"),
+        (lambda record: [record] * 2, "arrived 2 times after 0 disruptions"),
+    ],
+)
+def test_faulty_notifications_violate_feed(world, monkeypatch, forge, violation):
+    records = WebhookRequest.records.fget
+    monkeypatch.setattr(WebhookRequest, "records", property(lambda request: [forged for record in records(request) for forged in forge(record)]))
+    if violation:
+        monkeypatch.setattr(notifications, "TIMEOUT", 5)
+    failure = replay(world, NOTIFIED_STEPS)
+    assert violation in str(failure) if violation else not failure
+
+
+def test_notification_of_a_hidden_key_violates_permissions(world, monkeypatch):
+    client_as = trial.Trial.client_as
+    monkeypatch.setattr(trial.Trial, "client_as", lambda self, kind, step: client_as(self, kind, replace(step, user="root")))
+    assert "permissions: a notification names 'd/a'" in str(replay(world, NOTIFIED_STEPS))
+
+
+def test_reader_of_a_path_must_see_its_parent_appear(world, monkeypatch):
+    steps = parse_steps("""
+        root cli EnableFeed()
+        root cli FollowPath(path='d/e')
+        root cli Mkdir(path='new')
+        root cli Mkdir(path='new/e')
+        root cli Move(source='new', target='d')
+        root cli FollowPath(path='d/e')
+    """)
     assert replay(world, steps) is None
-    monkeypatch.setattr(notifications, "EVENTS", ["s3:ObjectRemoved:*"])
-    monkeypatch.setattr(notifications, "TIMEOUT", 1)
-    assert "feed: no notification gives 'd/a'" in str(replay(world, steps))
+    monkeypatch.setattr(feeds, "read_with_command", lambda *arguments: [])
+    assert "has no event for the change of 'd/e'" in str(replay(world, steps))
 
 
 def test_feed_is_replayed_onto_a_snapshot_after_a_killed_leader(world, monkeypatch):

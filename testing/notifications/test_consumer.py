@@ -2,26 +2,17 @@
 
 import os
 import random
-import re
 from contextlib import suppress
-from pathlib import Path
 
 import pytest
 from botocore.exceptions import ClientError
+from harness.manual_consumer import manual_consumer
 from harness.wait import wait_until
 from harness.webhook_server import DELIVERY_TIMEOUT, key_of
 from notifying_cluster import OWNER, NotifyingBucket, NotifyingCluster, queue
 
 NAMES = ["a", "b", "a/a", "a/b.csv", "b/a", "b/b.csv", "a/a/a.csv"]
 STEPS = 80
-
-
-def manual_consumer(bucket, suffix=""):
-    page = (Path(__file__).parents[2] / "docs/notifications.md").read_text()
-    [source] = [block for block in re.findall(r"(?ms)^```python\n(.*?)^```", page) if "class BucketCopy" in block]
-    scope = {}
-    exec(source, scope)  # noqa: S102 - the manual is under test
-    return scope["BucketCopy"](bucket.s3, bucket.name, suffix)
 
 
 def contents(bucket, prefix="", suffix=""):
@@ -66,7 +57,7 @@ def test_copy_equals_the_bucket(cluster, bucket, webhook, prefix, suffix, has_ve
     bucket.set_target(f"--webhook={webhook.url}", *options)
     bucket.configure(QueueConfigurations=[queue(bucket.name, prefix=prefix, suffix=suffix)])
     cluster.run("admin", "target", "replay", bucket.name, f"--bucket={bucket.name}")
-    copy, applied = manual_consumer(bucket, suffix), 0
+    copy, applied = manual_consumer(bucket.s3, bucket.name, suffix), 0
     for step in range(1, STEPS + 1):
         change(cluster, bucket, dice)
         if step % 10 == 0:
@@ -121,7 +112,7 @@ def test_consumer_follows_a_failover_and_a_failback(cluster, bucket, webhook, tm
     bucket.wait_until_delivered()
     sequencers = [record["s3"]["object"]["sequencer"] for record in webhook.records()]
     assert sequencers == sorted(set(sequencers))
-    copy = manual_consumer(bucket)
+    copy = manual_consumer(bucket.s3, bucket.name)
     for record in reversed(webhook.accepted):
         copy.apply(record)
     assert copy.objects == {"price": b"333"}

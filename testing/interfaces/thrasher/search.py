@@ -97,8 +97,9 @@ def explore(world: World, seed: int, focus: Focus, coverage: Coverage) -> Failur
         owners = {operation: name for name, feature in features.items() for operation in feature.operations}
         # Each seed has its own mixture.
         weights = {operation: operation.weight * dice.choice((0.3, 1, 1, 3)) for operation in (*OPERATIONS, *owners)}
-        in_use = {name for name, feature in features.items() if feature.setup} | set(world.conditions())
-        yield from (step for feature in features.values() for step in feature.setup)
+        setups = {name: feature.first_steps(dice) for name, feature in features.items()}
+        in_use = {name for name, steps in setups.items() if steps} | set(world.conditions())
+        yield from itertools.chain(*setups.values())
         for _ in range(STEPS):
             # Few operations are of interest in an empty tree.
             draws = (dice.weighted(weights if files_within(trial.tree, "") else FIRST_OPERATIONS).draw(dice) for _ in range(ATTEMPTS))

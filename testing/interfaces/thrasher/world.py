@@ -128,6 +128,11 @@ class World(Cluster):
         self.kill("nn1")
         super().start()
 
+    def end_sessions(self, process: int) -> None:
+        for session in self.json("admin", "session", "ls"):
+            if session["client"].endswith(f" pid {process}"):
+                self.run("admin", "session", "end", "--yes", str(session["session"]))
+
     def add_users(self) -> None:
         for user in USERS.values():
             if user != ROOT or self.logins:

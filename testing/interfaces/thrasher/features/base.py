@@ -30,6 +30,11 @@ class Feature:
     def __init__(self, trial: "Trial") -> None:
         self.trial = trial
 
+    @classmethod
+    def first_steps(cls, dice: "Dice") -> tuple[Step, ...]:
+        """Returns the setup of one seed."""
+        return cls.setup
+
     def permits(self, step: Step) -> bool:
         """Returns false if the feature leaves the result of a step undefined."""
         return True

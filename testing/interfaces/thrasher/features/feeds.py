@@ -14,12 +14,14 @@ from ..dice import Dice
 from ..interfaces.base import Interface
 from ..interfaces.command_line import CommandLine
 from ..steps import Operation, Step
-from ..tree import Tree, is_directory, scan_local
+from ..tree import Tree, is_directory, is_within, join, scan_local
 from ..trial import Trial
 from ..users import ROOT, USERS, User
 from .base import Command, Feature, as_root
 from .feed_replay import Event, TreeCopy, UserView
+from .path_watcher import PathWatcher
 from .snapshots import CreateSnapshot, RotateSnapshot
+from .writers import Writers
 
 
 def sequence(cursor: str) -> int:
@@ -50,8 +52,8 @@ def read_with_python(trial: Trial, user: User, cursor: str) -> list[Event]:
     return [parse_event(trial.root, fields) for fields in fs.watch(trial.root, cursor, timeout=0)]
 
 
-def read_with_command(trial: Trial, user: User, start: str) -> list[Event]:
-    output = CommandLine(trial.world, trial.root, user).run("fs", "watch", "--json", "--once", start, trial.root)
+def read_with_command(trial: Trial, user: User, start: str, path: str = "") -> list[Event]:
+    output = CommandLine(trial.world, trial.root, user).run("fs", "watch", "--json", "--once", start, "/" + join(trial.root[1:], path))
     events = []
     for line in map(json.loads, output.splitlines()):
         paths = {key: os.fsdecode(bytes.fromhex(line[f"{key}_hex"])) for key in ("path", "old_path") if f"{key}_hex" in line}
@@ -119,6 +121,32 @@ class ReplayFeed(Operation):
 
 
 @dataclass(frozen=True)
+class FollowPath(Operation):
+    """Starts a reader of a path, or continues it from its cursor file."""
+
+    method = "run"
+    weight = 2
+    path: str
+
+    @classmethod
+    def draw(cls, dice: Dice) -> Step | None:
+        followed = list(dice.trial.feature(Feeds).watchers)
+        return as_root(cls(dice.choice(followed) if followed and dice.chance(0.6) else dice.choice((dice.new_path(), dice.directory()))))
+
+    def applies(self, trial: Trial, client: Interface) -> bool:
+        is_blocked = any(entry.size is not None and is_within(self.path, path) for path, entry in trial.tree.items())
+        return trial.feature(Feeds).first is not None and not is_blocked
+
+    def perform(self, trial: Trial, step: Step) -> Result:
+        watchers = trial.feature(Feeds).watchers
+        present = trial.observe()
+        watcher = watchers.setdefault(self.path, PathWatcher(self.path, trial.reference.directory / f"cursor-{len(watchers)}", present))
+        events = trial.require("the reader", partial(read_with_command, trial, ROOT, f"--cursor-file={watcher.cursor_file}", self.path)).value
+        watcher.check(events, present, set(trial.feature(Writers).growing_paths(trial.tree)))
+        return Result()
+
+
+@dataclass(frozen=True)
 class KillLeader(Operation):
     method = "run"
     weight = 0.5
@@ -137,13 +165,14 @@ class KillLeader(Operation):
 
 class Feeds(Feature):
     setup = (as_root(EnableFeed()),)
-    operations = (ReplayFeed, KillLeader)
+    operations = (ReplayFeed, FollowPath, KillLeader)
     frequency = 0.4
 
     def __init__(self, trial: Trial) -> None:
         super().__init__(trial)
         self.first: Checkpoint | None = None
         self.events: dict[User, list[Event]] = {user: [] for user in USERS.values()}
+        self.watchers: dict[str, PathWatcher] = {}
         self._present: Checkpoint | None = None
         # A user stays behind while it cannot list the root.
         self._positions: dict[User, Checkpoint] = {}
@@ -185,7 +214,8 @@ class Feeds(Feature):
                 self._positions[user] = self._present
 
     def closing_steps(self, dice: Dice) -> list[Step]:
-        return [Step(user, "cli", ReplayFeed(dice.choice(self.bases()))) for user in USERS if self.first]
+        replays = [Step(user, "cli", ReplayFeed(dice.choice(self.bases()))) for user in USERS if self.first]
+        return replays + [as_root(FollowPath(path)) for path in self.watchers]
 
     def _checkpoint(self) -> Checkpoint:
         def head() -> str:

@@ -57,11 +57,6 @@ class RacingProgram(ExitStack):
     def silenced(self, fault: str) -> AbstractContextManager[None]:
         return self.paused() if fault == "pause" else self.relay.holding()
 
-    def end_session(self) -> None:
-        for session in self.world.json("admin", "session", "ls"):
-            if session["client"].endswith(f" pid {self.daemon.pid}"):
-                self.world.run("admin", "session", "end", "--yes", str(session["session"]))
-
 
 @dataclass(frozen=True)
 class Race(Operation):
@@ -85,7 +80,7 @@ class Race(Operation):
         if self.fault:
             holder.run("lock")
             with ExitStack() as pending, holder.silenced(self.fault):
-                holder.end_session()
+                holder.world.end_sessions(holder.daemon.pid)
                 rival.run("update")
                 pending.enter_context(holder.running("edit_without_lock"))
         rival.run("verify")

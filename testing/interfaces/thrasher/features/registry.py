@@ -10,6 +10,7 @@ from .file_locks import FileLocks
 from .holes import Holes
 from .interruptions import Interruptions
 from .journals import Journals
+from .kills import Kills
 from .lifecycle import Lifecycle
 from .links import Links
 from .mirror import Mirror
@@ -56,5 +57,6 @@ FEATURES: dict[str, type[Feature]] = {
     "revocations": Revocations,
     "feeds": Feeds,
     "notifications": Notifications,
+    "kills": Kills,
     "races": Races,
 }

@@ -38,11 +38,15 @@ class CommandLine(Interface):
 
     def run(self, *arguments: str, data: bytes = b"") -> bytes:
         """Runs a command of `ashlar`, and returns its output."""
+        process = self.start(*arguments)
+        output, errors = process.communicate(data)
+        if process.returncode != 0:
+            raise command_error(os.fsdecode(errors))
+        return output
+
+    def start(self, *arguments: str) -> subprocess.Popen[bytes]:
         environment = self.world.environment(self.user) | {"ASHLAR_CONFIG": str(self.config())}
-        done = subprocess.run([self.program, *arguments], input=data, env=environment, check=False, capture_output=True)
-        if done.returncode != 0:
-            raise command_error(os.fsdecode(done.stderr))
-        return done.stdout
+        return subprocess.Popen([self.program, *arguments], env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
 
     def accepts(self, method: str, paths: tuple[str, ...], sizes: Listing) -> bool:
         # Both commands create a missing file, or ignore it.

@@ -49,7 +49,7 @@ class S3(Interface):
         world.s3_credentials(user)
 
     @property
-    def _api(self) -> Any:
+    def api(self) -> Any:
         """A client with the present credentials, because an upload can outlast those with which it began."""
         return connect(self._gateway, *self.world.s3_credentials(self.user))
 
@@ -68,7 +68,7 @@ class S3(Interface):
     @translated_errors()
     def request(self, name: str, **parameters: object) -> Any:
         """Calls a method of boto3 for the bucket."""
-        return getattr(self._api, name)(Bucket=self._bucket, **parameters)
+        return getattr(self.api, name)(Bucket=self._bucket, **parameters)
 
     def read(self, path: str) -> bytes:
         return self.open_reader(path).read(-1)
@@ -105,7 +105,7 @@ class S3(Interface):
     def listing(self, path: str) -> Listing:
         prefix = f"{path}/" if path else ""
         listing: Listing = {}
-        for page in self._api.get_paginator("list_objects_v2").paginate(Bucket=self._bucket, Prefix=prefix, Delimiter="/"):
+        for page in self.api.get_paginator("list_objects_v2").paginate(Bucket=self._bucket, Prefix=prefix, Delimiter="/"):
             listing |= {name_of(item["Key"]): item["Size"] for item in page.get("Contents", ()) if item["Key"] != prefix}
             listing |= {name_of(item["Prefix"]): None for item in page.get("CommonPrefixes", ())}
         return listing
