@@ -270,6 +270,13 @@ install_exports() {
     optional once debian_root file-server systemd dbus nfs-ganesha nfs-ganesha-vfs samba samba-vfs-modules smbclient samba-testsuite
 }
 
+# A kernel that runs as a process, for its clients of NFS and SMB.
+install_kernel_clients() {
+    install_exports
+    scripts/packages.sh kmod
+    optional once from_debian user-mode-linux user-mode-linux
+}
+
 install_bench() {
     scripts/packages.sh curl git iproute2 libfuse3-3 postgresql
     once conda_environment minio minio-server=2025.01.20.14.49.07
@@ -346,8 +353,9 @@ install_cookbook_kafka() {
     once from_maven cookbook-kafka org.apache.kafka:kafka_2.13:4.3.1 org.apache.kafka:kafka-tools:4.3.1 org.slf4j:slf4j-simple:1.7.36
 }
 
-# The consumers of event notifications. Powertools has Amazon's own model of a record.
+# The writers and consumers of event notifications. Powertools has Amazon's own model of a record.
 install_notifications() {
+    install_cookbook_spark
     install_cookbook_kafka
     once from_pypi notifications pytest==9.2.0 boto3==1.45.14 trustme==1.2.1 standardwebhooks==1.4.2 kafka-python==3.0.13 \
         aws-lambda-powertools==3.42.3 pydantic==2.14.4

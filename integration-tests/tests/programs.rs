@@ -174,6 +174,11 @@ fn exports_serve_nfs_and_smb_clients() -> Result<()> {
 }
 
 #[test]
+fn exports_serve_the_clients_of_linux() -> Result<()> {
+    run("exports/run.sh kernel", &[])
+}
+
+#[test]
 fn python_package_serves_data_tools() -> Result<()> {
     run("python/run.sh", &[])
 }

@@ -20,6 +20,7 @@ EXPORT = "/srv/ashlar/shared"
 SHARE = "shared"
 PASSWORD = "password-of-the-test"
 TEAM = 3000
+NFS_READY = "NFS SERVER INITIALIZED"
 # In seconds.
 TIMEOUT = 120
 
@@ -80,6 +81,13 @@ class FileServer:
 
     def count_nfs_events(self, text: str) -> int:
         return self.path("/var/log/ganesha/ganesha.log").read_text().count(text)
+
+    def kill_mount(self) -> None:
+        """Returns when both servers have restarted."""
+        starts = self.count_nfs_events(NFS_READY)
+        self.shell("systemctl kill --kill-whom=main --signal=KILL ashlar-export")
+        wait_until("Ganesha has restarted", lambda: self.count_nfs_events(NFS_READY) > starts, TIMEOUT)
+        wait_until("Samba has restarted", lambda: self.try_run("systemctl", "is-active", "smbd").returncode == 0, TIMEOUT)
 
 
 @contextmanager

@@ -6,21 +6,10 @@ import struct
 
 import nfs3_requests as nfs3
 import pytest
-from file_server import EXPORT, TIMEOUT
-from harness.wait import wait_until
+from file_server import EXPORT
 from smb_client import READ, WRITE, lock_range
 from smbprotocol.exceptions import SMBException
 from smbprotocol.open import LockFlags
-
-NFS_READY = "NFS SERVER INITIALIZED"
-
-
-def kill_mount(server):
-    """Returns when both servers have restarted."""
-    starts = server.count_nfs_events(NFS_READY)
-    server.shell("systemctl kill --kill-whom=main --signal=KILL ashlar-export")
-    wait_until("Ganesha has restarted", lambda: server.count_nfs_events(NFS_READY) > starts, TIMEOUT)
-    wait_until("Samba has restarted", lambda: server.try_run("systemctl", "is-active", "smbd").returncode == 0, TIMEOUT)
 
 
 def device_in_handles(server):
@@ -50,7 +39,7 @@ def test_durable_writes_survive_and_clients_learn_of_the_restart(server, connect
     nfs3.write(nfs3.resolve(f"{directory.name}/stable"), b"stable", nfs3.FILE_SYNC)
     verifier = nfs3.write(nfs3.resolve(f"{directory.name}/unstable"), b"unstable", nfs3.UNSTABLE)
 
-    kill_mount(server)
+    server.kill_mount()
 
     assert nfs3.write(nfs3.resolve(f"{directory.name}/unstable"), b"unstable", nfs3.FILE_SYNC) != verifier
     with pytest.raises((SMBException, ConnectionError)):
@@ -74,7 +63,7 @@ def test_handles_and_cookies_survive(server, directory):
     assert position
     old = device_in_handles(server)
 
-    kill_mount(server)
+    server.kill_mount()
     (directory / "moved").rename(directory / "a/moved")
     (directory / "removed").unlink()
     (directory / "removed").write_text("another file")
@@ -103,7 +92,7 @@ def test_old_snapshot_handle_opens_no_other_file(server, directory):
     assert nfs3.read(handle) == b"first"
     old = device_in_handles(server)
 
-    kill_mount(server)
+    server.kill_mount()
 
     # A mount numbers the inodes of snapshots in the order of their first use.
     assert nfs3.read(nfs3.resolve(f"{snapshot}/second")) == b"second"

@@ -6,6 +6,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+import trustme
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
 from harness.ports import reserve_ports
 from harness.wait import wait_until
 
@@ -18,6 +20,15 @@ START_TIMEOUT = 240
 
 def java(*arguments: str | Path) -> list[str | Path]:
     return ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", f"{os.environ['KAFKA_JARS']}/*", *arguments]
+
+
+def write_stores(directory: Path, authority: trustme.CA) -> tuple[Path, Path]:
+    """Returns the files `key_store` and `authority` of a broker."""
+    certificate = authority.issue_cert("127.0.0.1")
+    key = load_pem_private_key(certificate.private_key_pem.bytes(), None).private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+    (directory / "server.pem").write_bytes(key + certificate.cert_chain_pems[0].bytes())
+    authority.cert_pem.write_to_path(directory / "ca.pem")
+    return directory / "server.pem", directory / "ca.pem"
 
 
 class KafkaBroker:

@@ -5,6 +5,7 @@ import shutil
 import threading
 
 import pytest
+from harness.manual_consumer import manual_consumer
 from harness.wait import wait_until
 from harness.webhook_server import DELIVERY_TIMEOUT, WebhookServer
 from notifying_cluster import OWNER, NotifyingBucket, NotifyingCluster, queue
@@ -163,3 +164,11 @@ def test_restored_cluster_reports_its_backlog_and_continues(cluster, webhook, tm
         assert webhook.keys_until("later") == ["pending", "undone", "later"]
         sequencers = [record["s3"]["object"]["sequencer"] for record in webhook.records()]
         assert sequencers == sorted(set(sequencers))
+        # The runbook's remedy also removes the object that the restore has undone.
+        copy = manual_consumer(bucket.s3, bucket.name)
+        copy.objects["undone"], copy.sequencers["undone"] = b"content", sequencers[1]
+        restored.run("admin", "target", "replay", bucket.name, f"--bucket={bucket.name}")
+        bucket.wait_until_delivered()
+        for record in webhook.accepted[-3:]:
+            copy.apply(record)
+        assert sorted(copy.objects) == ["later", "pending"]

@@ -5,12 +5,11 @@ import signal
 from contextlib import ExitStack, closing
 
 import pytest
-from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
 from harness.ports import reserve_ports
 from harness.webhook_server import DELIVERY_TIMEOUT
 from kafka import KafkaAdminClient, KafkaConsumer, TopicPartition
 from kafka.admin import NewTopic
-from kafka_broker import PASSWORD, USER, KafkaBroker
+from kafka_broker import PASSWORD, USER, KafkaBroker, write_stores
 
 PARTITIONS = 3
 
@@ -18,11 +17,7 @@ PARTITIONS = 3
 @pytest.fixture(scope="module")
 def broker(tmp_path_factory, authority):
     directory = tmp_path_factory.mktemp("kafka")
-    certificate = authority.issue_cert("127.0.0.1")
-    key = load_pem_private_key(certificate.private_key_pem.bytes(), None).private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
-    (directory / "server.pem").write_bytes(key + certificate.cert_chain_pems[0].bytes())
-    authority.cert_pem.write_to_path(directory / "ca.pem")
-    broker = KafkaBroker(directory, directory / "server.pem", directory / "ca.pem")
+    broker = KafkaBroker(directory, *write_stores(directory, authority))
     try:
         broker.start()
         yield broker
