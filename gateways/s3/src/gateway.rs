@@ -10,7 +10,7 @@ use client::{Client, MkdirOptions, User};
 use http_listener::{ServerCertificate, TlsError};
 use s3s::config::{S3Config, StaticConfigProvider};
 use s3s::host::MultiDomain;
-use s3s::service::S3ServiceBuilder;
+use s3s::service::{S3Service, S3ServiceBuilder};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -24,6 +24,7 @@ use crate::auth::signature;
 use crate::auth::token_service::TokenService;
 use crate::delivery::NotificationDispatcher;
 use crate::http::access_log::AccessLog;
+use crate::http::addressing::HostResolver;
 use crate::http::exchange::RequestRecorder;
 use crate::http::lenient::LenientRoute;
 use crate::http::metrics::S3Metrics;
@@ -100,17 +101,19 @@ impl S3Gateway {
         let rules_changed = dispatcher.waker();
         let context = OperationContext { buckets: buckets.clone(), root, region, md5_etags, rules_changed };
         let authorizer = S3Authorizer { identities: identities.clone(), buckets: buckets.clone() };
-        let lenient_route = LenientRoute(service_builder(context.clone(), authorizer.clone(), &settings)?.build());
-        let mut service = service_builder(context, authorizer, &settings)?;
-        service.set_route(lenient_route);
-        let service = service.build();
-        let preflight = CorsHandler { buckets, domains: parse_domains(&settings)? };
+        let by_host = two_pass_service(&context, &authorizer, || parse_domains(&settings))?;
+        let by_path = two_pass_service(&context, &authorizer, || Ok(None))?;
+        let hosts = HostResolver::new(parse_domains(&settings)?, buckets.clone());
+        let preflight = CorsHandler { buckets: buckets.clone() };
         let listener = TcpListener::bind(settings.listen)
             .await
             .map_err(|error| Error::Listen { address: settings.listen, error })?;
         let address = listener.local_addr().map_err(|error| Error::Listen { address: settings.listen, error })?;
         let server = S3Server {
-            service,
+            by_host,
+            by_path,
+            hosts,
+            buckets,
             preflight,
             token_service: TokenService::new(client.clone(), identities.clone(), settings.max_credential_lifetime),
             identities,
@@ -166,15 +169,26 @@ async fn ensure_root(client: &Client, root: &str) -> Result<Path, Error> {
     Ok(path)
 }
 
+/// Returns a service that passes the requests of [`LenientRoute`] to a second one.
+fn two_pass_service(
+    context: &OperationContext,
+    authorizer: &S3Authorizer,
+    domains: impl Fn() -> Result<Option<MultiDomain>, Error>,
+) -> Result<S3Service, Error> {
+    let mut service = service_builder(context.clone(), authorizer.clone(), domains()?);
+    service.set_route(LenientRoute(service_builder(context.clone(), authorizer.clone(), domains()?).build()));
+    Ok(service.build())
+}
+
 fn service_builder(
     context: OperationContext,
     authorizer: S3Authorizer,
-    settings: &S3Settings,
-) -> Result<S3ServiceBuilder, Error> {
+    domains: Option<MultiDomain>,
+) -> S3ServiceBuilder {
     let mut config = S3Config::default();
     config.xml_max_body_size = document::MAX_LENGTH;
     config.aws_chunked_stream_max_chunk_size = MAX_CHUNK_SIZE;
-    // `LenientRoute` forwards bodies unread, so the limits of their operations apply in the second pass.
+    // `LenientRoute` limits the documents that it reads, and the operations of the second pass limit all other bodies.
     config.custom_route_max_body_size = None;
     // The gateway itself checks whether a length was declared.
     config.normalize_content_length = false;
@@ -186,10 +200,10 @@ fn service_builder(
     builder.set_config(Arc::new(StaticConfigProvider::new(Arc::new(config))));
     builder.set_auth(authorizer.identities.clone());
     builder.set_access(authorizer);
-    if let Some(domains) = parse_domains(settings)? {
+    if let Some(domains) = domains {
         builder.set_host(domains);
     }
-    Ok(builder)
+    builder
 }
 
 fn parse_domains(settings: &S3Settings) -> Result<Option<MultiDomain>, Error> {

@@ -2,6 +2,7 @@
 
 pub(crate) mod condition;
 pub(crate) mod cors;
+pub(crate) mod dialect;
 pub(crate) mod digest;
 pub(crate) mod document;
 pub(crate) mod dto;
@@ -15,6 +16,7 @@ pub(crate) mod key;
 pub(crate) mod lifecycle;
 pub(crate) mod lock;
 pub(crate) mod notification;
+pub(crate) mod object_url;
 pub(crate) mod parts;
 pub(crate) mod presented_token;
 pub(crate) mod properties;
@@ -27,6 +29,7 @@ pub(crate) mod stored;
 pub(crate) mod sts;
 pub(crate) mod tagging;
 mod transitions;
+pub(crate) mod utf8_headers;
 pub(crate) mod version;
 pub(crate) mod xml;
 mod xml_check;

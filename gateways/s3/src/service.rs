@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use client::objects::BucketSetting;
-use http::{HeaderMap, Method, StatusCode};
+use http::StatusCode;
 use s3s::dto::{
     AbortMultipartUploadInput, AbortMultipartUploadOutput, CompleteMultipartUploadInput, CompleteMultipartUploadOutput,
     CopyObjectInput, CopyObjectOutput, CreateBucketInput, CreateBucketOutput, CreateMultipartUploadInput,
@@ -55,7 +55,9 @@ use crate::operations::{
     acl, attributes, bucket, bucket_encryption, complete, copy, copy_part, defaults, delete, get, lifecycle, list,
     list_versions, lock, notification, ownership, put, rename, settings, tags, upload, uploads, versioning,
 };
-use crate::protocol::{event_hold, raw_document, xml};
+use crate::protocol::object_url::{ObjectUrl, RequestOrigin};
+use crate::protocol::utf8_headers::{Utf8Headers, header_fields, override_fields};
+use crate::protocol::{raw_document, xml};
 
 /// The state and settings that operations share.
 #[derive(Clone)]
@@ -73,6 +75,17 @@ pub(crate) struct OperationContext {
 /// Returns the caller that [`crate::auth::access`] has authorized for a request.
 fn caller_of<T>(request: &S3Request<T>) -> S3Result<S3Caller> {
     request.extensions.get().cloned().ok_or_else(|| S3Error::new(S3ErrorCode::InternalError))
+}
+
+/// Returns a request with the trailer of its first pass through `s3s`, if it had two.
+fn with_trailer<T>(mut request: S3Request<T>) -> S3Request<T> {
+    request.trailing_headers = request.extensions.remove().or(request.trailing_headers);
+    request
+}
+
+/// Returns the URL of the object of a `POST`, and `None` for other methods.
+fn url_of<T>(request: &S3Request<T>, bucket: &str, key: &str) -> Option<ObjectUrl> {
+    request.extensions.get::<RequestOrigin>().map(|origin| origin.url_of(bucket, key))
 }
 
 #[async_trait::async_trait]
@@ -142,7 +155,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutPublicAccessBlockInput>,
     ) -> S3Result<S3Response<PutPublicAccessBlockOutput>> {
-        let request = raw_document::with_cdata(request)?;
+        let request = raw_document::with_whole_document(request)?;
         settings::put_block(&caller_of(&request)?, &self.buckets, &request.input).await?;
         Ok(S3Response::new(PutPublicAccessBlockOutput {}))
     }
@@ -167,7 +180,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutBucketCorsInput>,
     ) -> S3Result<S3Response<PutBucketCorsOutput>> {
-        let request = raw_document::with_cdata(request)?;
+        let request = raw_document::with_whole_document(request)?;
         settings::put_cors(&caller_of(&request)?, &self.buckets, request.input).await?;
         Ok(S3Response::new(PutBucketCorsOutput {}))
     }
@@ -193,27 +206,35 @@ impl S3 for OperationContext {
         xml::build_response(&bucket::list(&caller, &self.region, request.input).await?, ListBucketsOutput::default())
     }
 
-    async fn put_object(&self, request: S3Request<PutObjectInput>) -> S3Result<S3Response<PutObjectOutput>> {
-        let is_form = request.method == Method::POST;
-        let output = put::object(&caller_of(&request)?, request, self.md5_etags).await?;
-        let headers = if is_form { put::form_headers(&output) } else { HeaderMap::new() };
-        Ok(S3Response::with_headers(output, headers))
+    async fn put_object(&self, mut request: S3Request<PutObjectInput>) -> S3Result<S3Response<PutObjectOutput>> {
+        Utf8Headers::restore(&mut request.extensions, header_fields!(request.input));
+        let request = with_trailer(request);
+        let form_url = url_of(&request, &request.input.bucket, &request.input.key);
+        let mut response = S3Response::new(put::object(&caller_of(&request)?, request, self.md5_etags).await?);
+        if let Some(url) = form_url {
+            response.headers = put::form_headers(&response.output);
+            response.extensions.insert(url);
+        }
+        Ok(response)
     }
 
-    async fn get_object(&self, request: S3Request<GetObjectInput>) -> S3Result<S3Response<GetObjectOutput>> {
+    async fn get_object(&self, mut request: S3Request<GetObjectInput>) -> S3Result<S3Response<GetObjectOutput>> {
         let caller = caller_of(&request)?;
-        let output = get::get(&caller, &request.input, &request.headers)
+        Utf8Headers::restore(&mut request.extensions, override_fields(&mut request.input));
+        let mut output = get::get(&caller, &request.input, &request.headers)
             .await
             .map_err(|error| caller.hide_missing_key(error))?;
-        Ok(S3Response::new(output))
+        let headers = Utf8Headers::take(header_fields!(output)).into_headers()?;
+        Ok(S3Response::with_headers(output, headers))
     }
 
     async fn head_object(&self, request: S3Request<HeadObjectInput>) -> S3Result<S3Response<HeadObjectOutput>> {
         let caller = caller_of(&request)?;
-        let output = get::head(&caller, &request.input, &request.headers)
+        let mut output = get::head(&caller, &request.input, &request.headers)
             .await
             .map_err(|error| caller.hide_missing_key(error))?;
-        Ok(S3Response::new(output))
+        let headers = Utf8Headers::take(header_fields!(output)).into_headers()?;
+        Ok(S3Response::with_headers(output, headers))
     }
 
     async fn delete_object(&self, request: S3Request<DeleteObjectInput>) -> S3Result<S3Response<DeleteObjectOutput>> {
@@ -224,7 +245,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<DeleteObjectsInput>,
     ) -> S3Result<S3Response<DeleteObjectsOutput>> {
-        let request = raw_document::with_cdata(request)?;
+        let request = raw_document::with_whole_document(request)?;
         delete::check_digest(&request.headers)?;
         let access = pending_access_of(&request)?.clone();
         xml::build_response(&delete::objects(&access, request.input).await?, DeleteObjectsOutput::default())
@@ -251,15 +272,16 @@ impl S3 for OperationContext {
 
     async fn create_multipart_upload(
         &self,
-        request: S3Request<CreateMultipartUploadInput>,
+        mut request: S3Request<CreateMultipartUploadInput>,
     ) -> S3Result<S3Response<CreateMultipartUploadOutput>> {
+        Utf8Headers::restore(&mut request.extensions, header_fields!(request.input));
         let output = upload::create(&caller_of(&request)?, &request.input).await?;
         let header_output = CreateMultipartUploadOutput { key: None, ..output.clone() };
         xml::build_response(&output, header_output)
     }
 
     async fn upload_part(&self, request: S3Request<UploadPartInput>) -> S3Result<S3Response<UploadPartOutput>> {
-        upload::part(&caller_of(&request)?, request).await.map(S3Response::new)
+        upload::part(&caller_of(&request)?, with_trailer(request)).await.map(S3Response::new)
     }
 
     async fn upload_part_copy(
@@ -275,8 +297,10 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<CompleteMultipartUploadInput>,
     ) -> S3Result<S3Response<CompleteMultipartUploadOutput>> {
-        let request = raw_document::with_cdata(request)?;
+        let request = raw_document::with_whole_document(request)?;
+        let location = url_of(&request, &request.input.bucket, &request.input.key).map(|ObjectUrl(url)| url);
         let output = complete::complete(&caller_of(&request)?, request.input).await?;
+        let output = CompleteMultipartUploadOutput { location, ..output };
         let header_output = CompleteMultipartUploadOutput {
             version_id: output.version_id.clone(),
             expiration: output.expiration.clone(),
@@ -307,7 +331,8 @@ impl S3 for OperationContext {
         xml::build_response(&uploads::uploads(&caller, request.input).await?, ListMultipartUploadsOutput::default())
     }
 
-    async fn copy_object(&self, request: S3Request<CopyObjectInput>) -> S3Result<S3Response<CopyObjectOutput>> {
+    async fn copy_object(&self, mut request: S3Request<CopyObjectInput>) -> S3Result<S3Response<CopyObjectOutput>> {
+        Utf8Headers::restore(&mut request.extensions, header_fields!(request.input));
         let caller = caller_of(&request)?;
         copy::object(&caller, copy::reader(&request.extensions)?, request.input).await.map(S3Response::new)
     }
@@ -333,7 +358,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutObjectTaggingInput>,
     ) -> S3Result<S3Response<PutObjectTaggingOutput>> {
-        let request = raw_document::with_cdata(request)?;
+        let request = raw_document::with_whole_document(request)?;
         let name = requested_object!(request.input)?;
         let tag_set = &request.input.tagging.tag_set;
         let version_id = tags::set_for_object(&caller_of(&request)?, name, tag_set).await?;
@@ -360,7 +385,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutBucketTaggingInput>,
     ) -> S3Result<S3Response<PutBucketTaggingOutput>> {
-        let request = raw_document::with_cdata(request)?;
+        let request = raw_document::with_whole_document(request)?;
         tags::set_for_bucket(&caller_of(&request)?, &request.input.bucket, &request.input.tagging.tag_set).await?;
         Ok(S3Response::new(PutBucketTaggingOutput {}))
     }
@@ -384,7 +409,7 @@ impl S3 for OperationContext {
     }
 
     async fn put_bucket_acl(&self, request: S3Request<PutBucketAclInput>) -> S3Result<S3Response<PutBucketAclOutput>> {
-        let request = raw_document::with_cdata(request)?;
+        let request = raw_document::with_whole_document(request)?;
         let input = &request.input;
         let requested_acl = (acl_headers!(input), input.access_control_policy.as_ref());
         acl::put_for_bucket(&caller_of(&request)?, &self.buckets, &input.bucket, requested_acl).await?;
@@ -392,7 +417,7 @@ impl S3 for OperationContext {
     }
 
     async fn put_object_acl(&self, request: S3Request<PutObjectAclInput>) -> S3Result<S3Response<PutObjectAclOutput>> {
-        let request = raw_document::with_cdata(request)?;
+        let request = raw_document::with_whole_document(request)?;
         let input = &request.input;
         let requested_acl = (acl_headers!(input), input.access_control_policy.as_ref());
         acl::put_for_object(&caller_of(&request)?, requested_object!(input)?, requested_acl).await?;
@@ -416,7 +441,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutBucketOwnershipControlsInput>,
     ) -> S3Result<S3Response<PutBucketOwnershipControlsOutput>> {
-        let request = raw_document::with_cdata(request)?;
+        let request = raw_document::with_whole_document(request)?;
         ownership::put(&caller_of(&request)?, &self.buckets, &request.input).await?;
         Ok(S3Response::new(PutBucketOwnershipControlsOutput {}))
     }
@@ -474,7 +499,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutBucketRequestPaymentInput>,
     ) -> S3Result<S3Response<PutBucketRequestPaymentOutput>> {
-        let request = raw_document::with_cdata(request)?;
+        let request = raw_document::with_whole_document(request)?;
         defaults::check_payer(&request.input.request_payment_configuration.payer)?;
         defaults::check(&caller_of(&request)?, &request.input.bucket).await?;
         Ok(S3Response::new(PutBucketRequestPaymentOutput {}))
@@ -499,7 +524,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutBucketNotificationConfigurationInput>,
     ) -> S3Result<S3Response<PutBucketNotificationConfigurationOutput>> {
-        let request = raw_document::with_cdata(request)?;
+        let request = raw_document::with_whole_document(request)?;
         notification::put(&caller_of(&request)?, request.input, &raw_document::bytes(&request.extensions)).await?;
         self.rules_changed.notify_one();
         Ok(S3Response::new(PutBucketNotificationConfigurationOutput {}))
@@ -548,7 +573,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutBucketEncryptionInput>,
     ) -> S3Result<S3Response<PutBucketEncryptionOutput>> {
-        let request = raw_document::with_cdata(request)?;
+        let request = raw_document::with_whole_document(request)?;
         bucket_encryption::put(&caller_of(&request)?, &request.input).await?;
         Ok(S3Response::new(PutBucketEncryptionOutput {}))
     }
@@ -564,7 +589,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutBucketVersioningInput>,
     ) -> S3Result<S3Response<PutBucketVersioningOutput>> {
-        let request = raw_document::with_cdata(request)?;
+        let request = raw_document::with_whole_document(request)?;
         versioning::put(&caller_of(&request)?, &request.input).await.map(S3Response::new)
     }
 
@@ -572,7 +597,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutBucketLifecycleConfigurationInput>,
     ) -> S3Result<S3Response<PutBucketLifecycleConfigurationOutput>> {
-        let request = raw_document::with_cdata(request)?;
+        let request = raw_document::with_whole_document(request)?;
         lifecycle::put(&caller_of(&request)?, &request.input).await.map(S3Response::new)
     }
 
@@ -580,7 +605,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutObjectLockConfigurationInput>,
     ) -> S3Result<S3Response<PutObjectLockConfigurationOutput>> {
-        let request = raw_document::with_cdata(request)?;
+        let request = raw_document::with_whole_document(request)?;
         lock::put_configuration(&caller_of(&request)?, &request.input).await.map(S3Response::new)
     }
 
@@ -602,8 +627,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutObjectRetentionInput>,
     ) -> S3Result<S3Response<PutObjectRetentionOutput>> {
-        let request = raw_document::with_cdata(request)?;
-        event_hold::refuse(event_hold::is_in_document(&request.extensions))?;
+        let request = raw_document::with_whole_document(request)?;
         lock::put_retention(&caller_of(&request)?, &request.input).await.map(S3Response::new)
     }
 
@@ -611,7 +635,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutObjectLegalHoldInput>,
     ) -> S3Result<S3Response<PutObjectLegalHoldOutput>> {
-        let request = raw_document::with_cdata(request)?;
+        let request = raw_document::with_whole_document(request)?;
         lock::put_legal_hold(&caller_of(&request)?, &request.input).await.map(S3Response::new)
     }
 }

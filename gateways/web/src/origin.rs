@@ -59,7 +59,7 @@ pub(crate) fn screen_request<B>(request: &Request<B>, peer: HttpPeer, has_tls: b
 fn require_tls<B>(request: &Request<B>, is_read: bool) -> Response<Body> {
     let path = request.uri().path_and_query().map_or("/", |path| path.as_str());
     let location = http_listener::authority(request).map(|authority| format!("https://{authority}{path}"));
-    let location = location.filter(|_| is_read).and_then(|location| HeaderValue::try_from(location).ok());
+    let location = location.filter(|_| is_read).and_then(|location| HeaderValue::try_from(location.into_bytes()).ok());
     let status = if location.is_some() { StatusCode::PERMANENT_REDIRECT } else { StatusCode::FORBIDDEN };
     let mut response = error_response(status, "this server requires TLS: use https://");
     response.headers_mut().extend(location.map(|location| (LOCATION, location)));

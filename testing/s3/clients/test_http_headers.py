@@ -25,7 +25,7 @@ def test_range_header_follows_http(cluster, s3, wire, bucket):
     expect(wire.send("GET", f"/{bucket}/ranged", {"host": wire.host, "range": "bytes=1-2,4-5"}), 403, "AccessDenied")
     expect(wire.request("GET", f"/{bucket}/ranged", headers={"range": "x"},
                         signer=wire.signer(secret="wrong")), 403, "SignatureDoesNotMatch")
-    for beyond, key in [("bytes=10-", "ranged"), ("bytes=10-12", "ranged"), ("bytes=-0", "ranged"), ("bytes=0-", "empty"), ("bytes=-5", "empty")]:
+    for beyond, key in [("bytes=10-", "ranged"), ("bytes=10-12", "ranged"), ("bytes=-0", "ranged"), ("bytes=0-", "empty"), ("bytes=-0", "empty")]:
         _, headers, _ = expect(get(beyond, key), 416, "InvalidRange")
         assert headers["content-range"] == f"bytes */{10 if key == 'ranged' else 0}", headers
     status, headers, got = get("bytes=2-4", method="HEAD")

@@ -36,6 +36,6 @@ pub(super) async fn respond_with_target(
         return Ok(respond_json(StatusCode::OK, &json!({"Location": location})));
     }
     let mut response = respond(StatusCode::TEMPORARY_REDIRECT, PLAIN, "");
-    response.headers_mut().insert(LOCATION, HeaderValue::from_str(&location).map_err(|_| no_host())?);
+    response.headers_mut().insert(LOCATION, HeaderValue::from_bytes(location.as_bytes()).map_err(|_| no_host())?);
     Ok(response)
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use http_listener::HttpPeer;
 use s3s::access::{S3Access, S3AccessContext};
 use s3s::dto::{
-    CopyObjectInput, CopySource, CreateBucketInput, PostObjectInput, PutObjectTaggingInput, RenameObjectInput,
-    UploadPartCopyInput,
+    CopyObjectInput, CopySource, CreateBucketInput, GetObjectInput, PostObjectInput, PutObjectTaggingInput,
+    RenameObjectInput, UploadPartCopyInput,
 };
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Result};
 
@@ -22,6 +22,7 @@ use crate::protocol::form::FormFields;
 use crate::protocol::presented_token::PresentedToken;
 use crate::protocol::request_details::RequestDetails;
 use crate::protocol::sse::request::{SSE_HEADER, encryption_of, is_secret};
+use crate::protocol::utf8_headers::{Utf8Headers, override_fields};
 use crate::protocol::{event_hold, key, tagging, xml};
 
 const EXPECTED_OWNER: &str = "x-amz-expected-bucket-owner";
@@ -60,6 +61,12 @@ impl S3Access for S3Authorizer {
             settings.iter().filter(|(_, is_set)| *is_set).map(|(name, _)| (*name).to_owned()).collect();
         let PendingAccess(access) = caller_of(request)?.further_access();
         access.permit(&actions, &input.bucket, &access.facts).map(drop)
+    }
+
+    /// `s3s` converts the overrides to headers directly after this hook.
+    async fn get_object(&self, request: &mut S3Request<GetObjectInput>) -> S3Result<()> {
+        request.extensions.insert(Utf8Headers::take(override_fields(&mut request.input)));
+        Ok(())
     }
 
     async fn copy_object(&self, request: &mut S3Request<CopyObjectInput>) -> S3Result<()> {

@@ -1,10 +1,12 @@
-//! Handles reads with headers that HTTP lets a server ignore: an invalid range, multiple ranges, or an invalid date.
+//! Handles the requests that `s3s` rejects although they are valid, or are accepted elsewhere:
 //!
-//! `s3s` rejects such requests, and the header cannot be removed beforehand because the signature covers it. They
-//! therefore pass through `s3s` twice: once to verify the signature, and once without the header to run the operation.
+//! - reads with headers that HTTP lets a server ignore: an invalid range, multiple ranges, or an invalid date;
+//! - URLs with [headers in their query](crate::protocol::query_headers);
+//! - [headers in UTF-8](crate::protocol::utf8_headers);
+//! - the [spellings of MinIO](crate::protocol::dialect).
 //!
-//! The same applies to URLs with [headers in their query](crate::protocol::query_headers), which `s3s` rejects as
-//! unsigned headers.
+//! They cannot be rewritten beforehand, because the signature covers them. They therefore pass through `s3s` twice: once to verify
+//! the signature, and once in their standard form to run the operation.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -13,20 +15,25 @@ use http::{Extensions, HeaderMap, HeaderName, Method, Request, Uri};
 use s3s::dto::{Range, Timestamp, TimestampFormat};
 use s3s::route::S3Route;
 use s3s::service::S3Service;
-use s3s::{Body, S3Error, S3Request, S3Response, S3Result};
+use s3s::{Body, BodySizeLimitExceeded, S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
 use crate::auth::signature::{self, VerifiedSigner};
+use crate::http::addressing::HostBucket;
 use crate::http::exchange::strip_credentials;
-use crate::protocol::query_headers;
+use crate::protocol::utf8_headers::Utf8Headers;
+use crate::protocol::{dialect, document, form, query_headers};
 
 /// Rewrites a verified request, removes its signature, and passes it to the inner service.
 pub(crate) struct LenientRoute(pub(crate) S3Service);
 
 #[async_trait::async_trait]
 impl S3Route for LenientRoute {
-    fn is_match(&self, method: &Method, uri: &Uri, headers: &HeaderMap, _: &mut Extensions) -> bool {
+    fn is_match(&self, method: &Method, uri: &Uri, headers: &HeaderMap, extensions: &mut Extensions) -> bool {
         matches!(*method, Method::GET | Method::HEAD) && !ignored_headers(headers).is_empty()
             || query_headers::are_present(method, uri, headers)
+            || Utf8Headers::find(method, uri, headers).is_some()
+            || dialect::standard_target(method, uri, extensions.get::<HostBucket>().is_some()).is_some()
+            || has_readable_document(method, uri, headers)
     }
 
     /// Allows every request, because the second pass authorizes it.
@@ -35,7 +42,9 @@ impl S3Route for LenientRoute {
     }
 
     async fn call(&self, request: S3Request<Body>) -> S3Result<S3Response<Body>> {
-        let S3Request { input, method, uri, mut headers, mut extensions, credentials, .. } = request;
+        let S3Request {
+            mut input, method, mut uri, mut headers, mut extensions, credentials, trailing_headers, ..
+        } = request;
         let access_key = credentials.map(|credentials| credentials.access_key);
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
         let signature = access_key.is_some().then(|| signature::signature(&headers, &uri, now));
@@ -46,6 +55,21 @@ impl S3Route for LenientRoute {
         }
         if query_headers::are_present(&method, &uri, &headers) {
             query_headers::apply(&uri, &mut headers)?;
+        }
+        if let Some(utf8_headers) = Utf8Headers::find(&method, &uri, &headers) {
+            utf8_headers.remove_from(&mut headers);
+            extensions.insert(utf8_headers);
+        }
+        // The body of an unsigned request is read only after it is authorized.
+        if access_key.is_some() && has_readable_document(&method, &uri, &headers) {
+            input = read_standard_document(input).await?;
+        }
+        if let Some(target) = dialect::standard_target(&method, &uri, extensions.get::<HostBucket>().is_some()) {
+            uri = target.parse().map_err(S3Error::internal_error)?;
+        }
+        // Only this pass decodes the body, and so only it finds the checksum at its end.
+        if let Some(trailing_headers) = trailing_headers {
+            extensions.insert(trailing_headers);
         }
         headers.remove(AUTHORIZATION);
         extensions.insert(VerifiedSigner { access_key, signature });
@@ -60,6 +84,22 @@ impl S3Route for LenientRoute {
         response.extensions = head.extensions;
         Ok(response)
     }
+}
+
+fn has_readable_document(method: &Method, uri: &Uri, headers: &HeaderMap) -> bool {
+    dialect::has_document(method, uri) && !document::is_chunked(headers) && form::boundary(method, headers).is_none()
+}
+
+/// Fails as `s3s` does, so that the server can tell the client the cause.
+async fn read_standard_document(mut body: Body) -> S3Result<Body> {
+    let document = body.store_all_limited(document::MAX_LENGTH).await.map_err(|error| {
+        let is_too_long = error.is::<BodySizeLimitExceeded>();
+        S3Error::with_source(
+            if is_too_long { S3ErrorCode::MaxMessageLengthExceeded } else { S3ErrorCode::InternalError },
+            error,
+        )
+    })?;
+    Ok(Body::from(dialect::standard_document(&document).into_owned()))
 }
 
 /// Returns the names of the invalid range and date headers.

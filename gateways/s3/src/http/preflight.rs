@@ -1,18 +1,17 @@
 //! CORS in the server: preflight requests, and the CORS headers of ordinary responses.
 
-use http::header::{ACCESS_CONTROL_REQUEST_HEADERS, ACCESS_CONTROL_REQUEST_METHOD, HOST, ORIGIN};
+use http::header::{ACCESS_CONTROL_REQUEST_HEADERS, ACCESS_CONTROL_REQUEST_METHOD, ORIGIN};
 use http::{HeaderMap, HeaderName, Request, StatusCode};
-use s3s::host::{MultiDomain, S3Host as _};
 use s3s::{Body, S3Error, S3ErrorCode, S3Result};
 
 use crate::auth::buckets::Buckets;
+use crate::http::addressing::HostBucket;
 use crate::protocol::failure;
 use crate::protocol::failure::respond;
 
 #[derive(Debug)]
 pub(crate) struct CorsHandler {
     pub(crate) buckets: Buckets,
-    pub(crate) domains: Option<MultiDomain>,
 }
 
 /// The properties of a cross-origin request that CORS rules match.
@@ -25,9 +24,9 @@ pub(crate) struct CorsRequest {
 
 impl CorsHandler {
     /// Returns the CORS properties of a request, or `None` if it has no `Origin` header or no bucket.
-    pub(crate) fn cors_request<B>(&self, request: &Request<B>) -> Option<CorsRequest> {
+    pub(crate) fn cors_request<B>(request: &Request<B>) -> Option<CorsRequest> {
         let origin = header_text(request.headers(), ORIGIN)?;
-        let bucket = self.bucket(request)?;
+        let bucket = bucket_of(request)?;
         Some(CorsRequest { origin, method: request.method().as_str().to_owned(), bucket })
     }
 
@@ -61,7 +60,7 @@ impl CorsHandler {
         let headers: Vec<String> =
             header_list.split(',').map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect();
         let forbidden = |message| cors_error("AccessForbidden", StatusCode::FORBIDDEN, message);
-        let bucket = self.bucket(request).ok_or_else(|| S3Error::new(S3ErrorCode::MethodNotAllowed))?;
+        let bucket = bucket_of(request).ok_or_else(|| S3Error::new(S3ErrorCode::MethodNotAllowed))?;
         let bucket = self.buckets.find(&bucket).await?;
         let rules = bucket.cors.as_ref();
         let rules = rules.ok_or_else(|| forbidden("CORSResponse: CORS is not enabled for this bucket."))?;
@@ -72,25 +71,14 @@ impl CorsHandler {
             )
         })
     }
-
-    /// Returns the bucket that the host or the path of a request addresses.
-    fn bucket<B>(&self, request: &Request<B>) -> Option<String> {
-        let host = header_text(request.headers(), HOST);
-        let host = host.or_else(|| request.uri().authority().map(|authority| authority.as_str().to_owned()));
-        let host_bucket = match (&self.domains, host.as_deref()) {
-            (Some(domains), Some(host)) if !is_address(host) => {
-                domains.parse_host_header(host).ok()?.bucket().map(str::to_owned)
-            }
-            (_, _) => None,
-        };
-        let path = urlencoding::decode(request.uri().path()).ok()?;
-        let path = s3s::path::parse_virtual_hosted_style(host_bucket.as_deref(), &path).ok()?;
-        path.get_bucket_name().map(str::to_owned)
-    }
 }
 
-fn is_address(host: &str) -> bool {
-    host.parse::<std::net::SocketAddr>().is_ok() || host.parse::<std::net::IpAddr>().is_ok()
+/// Returns the bucket that the host or the path of a request addresses.
+fn bucket_of<B>(request: &Request<B>) -> Option<String> {
+    let host_bucket = request.extensions().get().map(|HostBucket(bucket)| bucket.as_str());
+    let path = urlencoding::decode(request.uri().path()).ok()?;
+    let path = s3s::path::parse_virtual_hosted_style(host_bucket, &path).ok()?;
+    path.get_bucket_name().map(str::to_owned)
 }
 
 fn header_text(headers: &HeaderMap, name: HeaderName) -> Option<String> {

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use http::header::{CONTENT_RANGE, CONTENT_TYPE};
+use http::header::{CONTENT_RANGE, CONTENT_TYPE, RANGE};
 use http::{HeaderValue, Method, Request, Response, StatusCode};
 use http_listener::{HttpPeer, MinBodyRate, PacedBody, ServerCertificate};
 use hyper::body::Incoming;
@@ -17,17 +17,21 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
+use crate::auth::buckets::Buckets;
 use crate::auth::identity::Identities;
 use crate::auth::signature;
 use crate::auth::signature_v2;
 use crate::auth::token_service::TokenService;
+use crate::http::addressing::{HostBucket, HostResolver};
 use crate::http::drain::{self, DrainableBody};
 use crate::http::exchange::{RequestRecorder, RequestTracker, TrackedBody};
+use crate::http::minio::{self, HealthCheck};
 use crate::http::preflight::CorsHandler;
 use crate::http::sts;
 use crate::protocol::document::{self, DocumentErrorSlot, VerifiedBody};
 use crate::protocol::failure::{self, respond};
 use crate::protocol::form;
+use crate::protocol::object_url::{self, RequestOrigin};
 use crate::protocol::presented_token::PresentedToken;
 use crate::protocol::raw_document;
 use crate::protocol::sts::request::is_sts;
@@ -39,14 +43,18 @@ const HEALTH_PATH: &str = "/-/health";
 const METRICS_PATH: &str = "/-/metrics";
 const PLAIN_TEXT: &str = "text/plain; charset=utf-8";
 const REQUEST_ID: &str = "x-amz-request-id";
-/// The methods that S3 operations use. `OPTIONS` is handled separately.
-const METHODS: [Method; 5] = [Method::GET, Method::HEAD, Method::PUT, Method::POST, Method::DELETE];
+/// The methods that S3 operations and CORS use.
+const METHODS: [Method; 6] = [Method::GET, Method::HEAD, Method::PUT, Method::POST, Method::DELETE, Method::OPTIONS];
 
 /// A request whose body has a minimum rate, and is drained if it is not read.
 type PacedRequest = Request<DrainableBody<PacedBody<Incoming>>>;
 
 pub(crate) struct S3Server {
-    pub(crate) service: S3Service,
+    /// Serves the requests whose host names their bucket.
+    pub(crate) by_host: S3Service,
+    pub(crate) by_path: S3Service,
+    pub(crate) hosts: HostResolver,
+    pub(crate) buckets: Buckets,
     pub(crate) preflight: CorsHandler,
     pub(crate) identities: Identities,
     pub(crate) token_service: TokenService,
@@ -78,6 +86,7 @@ impl S3Server {
         let id = format!("{:08X}{sequence:08X}", self.id_prefix);
         let tracker = RequestTracker::begin(Arc::clone(&self.recorder), &request, peer, &id);
         let path = request.uri().path().to_owned();
+        let range = request.headers().get(RANGE).cloned();
         let min_rate = MinBodyRate { rate: self.settings.min_body_rate.get(), grace: self.settings.body_patience };
         let received_bytes = self.recorder.metrics.received.clone();
         let (request, drainer) =
@@ -88,7 +97,8 @@ impl S3Server {
             response = respond(S3Error::with_message(S3ErrorCode::RequestTimeout, "the body did not arrive in time"));
         }
         drainer.drain_or_close(&mut response).await;
-        response = failure::add_request_context(response, &path, &id);
+        response = minio::explain_admin_request(&path, response);
+        response = failure::add_request_context(response, &path, range.as_ref(), &id);
         if let Ok(id) = HeaderValue::from_str(&id) {
             response.headers_mut().insert(REQUEST_ID, id);
         }
@@ -102,6 +112,9 @@ impl S3Server {
         tracker: &RequestTracker,
         id: &str,
     ) -> Response<Body> {
+        if let Some(check) = HealthCheck::of(&request).filter(|_| !self.hosts.is_in_domain(&request)) {
+            return Box::pin(self.check_health(check, request, peer, tracker, id)).await;
+        }
         let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
         match request.uri().path() {
             HEALTH_PATH if is_read => text_response(tracker, "Health", PLAIN_TEXT, "ok\n".to_owned()),
@@ -114,10 +127,6 @@ impl S3Server {
                 let message = "Your request header section exceeds the maximum allowed size.";
                 respond(failure::custom("RequestHeaderSectionTooLarge", StatusCode::BAD_REQUEST, message))
             }
-            _ if request.method() == Method::OPTIONS => {
-                "Preflight".clone_into(&mut tracker.details().lock().operation);
-                self.preflight.respond_to_preflight(&request).await
-            }
             _ if !METHODS.contains(request.method()) => respond(S3Error::new(S3ErrorCode::MethodNotAllowed)),
             _ if is_sts(request.method(), request.uri(), request.headers()) => {
                 // Boxed, so that the future of every S3 request does not grow by its size.
@@ -125,6 +134,30 @@ impl S3Server {
             }
             _ => self.serve_request(request, peer, tracker, id).await,
         }
+    }
+
+    /// Answers a health check that was written for MinIO, unless its path is that of a public object.
+    async fn check_health(
+        &self,
+        check: HealthCheck,
+        request: PacedRequest,
+        peer: HttpPeer,
+        tracker: &RequestTracker,
+        id: &str,
+    ) -> Response<Body> {
+        let bucket = tokio::time::timeout(check.timeout(), self.buckets.look_up(minio::BUCKET)).await.ok();
+        if matches!(bucket, Some(Ok(_))) && self.allows_transport(peer) {
+            let response = self.serve_request(request, peer, tracker, id).await;
+            if !matches!(response.status(), StatusCode::FORBIDDEN | StatusCode::NOT_FOUND) {
+                return response;
+            }
+        }
+        let has_answer =
+            bucket.is_some_and(|found| found.err().is_none_or(|error| *error.code() == S3ErrorCode::NoSuchBucket));
+        if check == HealthCheck::Cluster && !has_answer {
+            return respond(S3Error::with_message(S3ErrorCode::ServiceUnavailable, "No namenode responds."));
+        }
+        text_response(tracker, "Health", PLAIN_TEXT, String::new())
     }
 
     /// Returns whether the connection uses TLS or the client may use plain HTTP.
@@ -161,12 +194,28 @@ impl S3Server {
 
     async fn serve_request(
         &self,
-        request: PacedRequest,
+        mut request: PacedRequest,
         peer: HttpPeer,
         tracker: &RequestTracker,
         id: &str,
     ) -> Response<Body> {
-        let cors = self.preflight.cors_request(&request);
+        let host_bucket = match self.hosts.resolve(&request).await {
+            Ok(host_bucket) => host_bucket,
+            Err(error) => return respond(error),
+        };
+        // Only forms and completions name an object in their response.
+        if request.method() == Method::POST {
+            let origin = RequestOrigin::new(&request, peer, host_bucket.is_some());
+            request.extensions_mut().insert(origin);
+        }
+        if let Some(host_bucket) = host_bucket {
+            request.extensions_mut().insert(host_bucket);
+        }
+        if request.method() == Method::OPTIONS {
+            "Preflight".clone_into(&mut tracker.details().lock().operation);
+            return self.preflight.respond_to_preflight(&request).await;
+        }
+        let cors = CorsHandler::cors_request(&request);
         let (mut head, body) = request.into_parts();
         head.extensions.insert(peer);
         head.extensions.insert(tracker.details());
@@ -194,6 +243,7 @@ impl S3Server {
         let query = head.uri.query();
         let validation = signature::check(&mut head.headers)
             .and_then(|()| signature_v2::check(query, &mut head.headers, SystemTime::now()))
+            .and_then(|()| minio::refuse_listening(query))
             .and_then(|()| document::expected(&head.method, query, &head.headers));
         let expected_digests = match validation {
             Ok(expected_digests) => expected_digests,
@@ -225,7 +275,8 @@ impl S3Server {
             },
         };
         let body = raw_document::capture(&mut head, body, document_error.clone());
-        let mut response = self.service.call(Request::from_parts(head, body)).await?;
+        let service = if head.extensions.get::<HostBucket>().is_some() { &self.by_host } else { &self.by_path };
+        let mut response = service.call(Request::from_parts(head, body)).await?;
         // `s3s` reports its size limit as an internal error, which clients would retry.
         if is_too_long && response.status() == StatusCode::INTERNAL_SERVER_ERROR {
             let message = format!("The document in the request is longer than {} bytes.", document::MAX_LENGTH);
@@ -234,6 +285,7 @@ impl S3Server {
         xml::replace(&mut response);
         if is_form {
             form::correct_policy_error(&mut response);
+            object_url::locate_form_object(&mut response);
         }
         // `s3s` sets status 206 only for GET.
         if is_head && response.status() == StatusCode::OK && response.headers().contains_key(CONTENT_RANGE) {

@@ -110,7 +110,6 @@ async fn build_output(
     let mut output = CompleteMultipartUploadOutput {
         bucket: Some(input.bucket.clone()),
         key: Some(input.key.clone()),
-        location: Some(format!("/{}/{}", input.bucket, input.key)),
         e_tag: Some(ETag::Strong(new_object.etag)),
         version_id: version::header(version),
         expiration,

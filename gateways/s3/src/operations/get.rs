@@ -245,7 +245,9 @@ fn if_range_matches(headers: &HeaderMap, object: &Found) -> bool {
 
 fn select_range(object: &Found, range: Option<&Range>, number: Option<i32>) -> S3Result<SelectedRange> {
     let length = object.attributes.length.get();
-    match (range, number) {
+    // The last bytes of an empty object are a satisfiable range, which no `Content-Range` can express (RFC 9110, section 14.1.1).
+    let is_whole = length == 0 && number.is_none() && matches!(range, Some(Range::Suffix { length: 1.. }));
+    match (range.filter(|_| !is_whole), number) {
         (Some(_), Some(_)) => Err(S3Error::with_message(
             S3ErrorCode::InvalidRequest,
             "a range and a part number cannot both be specified",
@@ -255,7 +257,6 @@ fn select_range(object: &Found, range: Option<&Range>, number: Option<i32>) -> S
         }
         (None, Some(number)) => part_range(object, number),
         (Some(range), None) => {
-            // `s3s` accepts a suffix range on an empty object, which S3 does not.
             let range =
                 range.check(length).ok().filter(|range| !range.is_empty()).ok_or_else(|| out_of_range(length))?;
             let content_range = Some(format!("bytes {}-{}/{length}", range.start, range.end - 1));

@@ -47,7 +47,8 @@ pub(crate) async fn parts(caller: &S3Caller, input: ListPartsInput) -> S3Result<
         customer_key::verify(customer_key.as_ref(), metadata.verifier.as_ref())?;
     }
     let has_more = page.more && max > 0;
-    let next_marker = page.parts.last().filter(|_| has_more).map(|last| i32::from(last.number));
+    // MinIO's SDK for Java requires it on the last page too.
+    let next_marker = page.parts.last().map_or(0, |last| i32::from(last.number));
     let parts: S3Result<Vec<Part>> = page.parts.into_iter().map(|part| part_dto(part, customer_key.as_ref())).collect();
     let uid = page.upload.uid;
     Ok(ListPartsOutput {
@@ -55,7 +56,7 @@ pub(crate) async fn parts(caller: &S3Caller, input: ListPartsInput) -> S3Result<
         key: Some(input.key),
         upload_id: Some(input.upload_id),
         part_number_marker: Some(marker),
-        next_part_number_marker: next_marker,
+        next_part_number_marker: Some(next_marker),
         max_parts: i32::try_from(max).ok(),
         is_truncated: Some(has_more),
         parts: Some(parts?),

@@ -133,7 +133,7 @@ impl CorsRule {
         let mut response = HeaderMap::new();
         let mut set = |name: HeaderName, value: &str| {
             // Omit invalid header values, such as an origin with a line break.
-            if let Ok(value) = HeaderValue::from_str(value) {
+            if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
                 response.insert(name, value);
             }
         };

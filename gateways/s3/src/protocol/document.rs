@@ -56,7 +56,7 @@ pub(crate) fn expected(method: &Method, query: Option<&str>, headers: &HeaderMap
     }
 }
 
-pub(super) fn is_chunked(headers: &HeaderMap) -> bool {
+pub(crate) fn is_chunked(headers: &HeaderMap) -> bool {
     headers.get("x-amz-content-sha256").is_some_and(|value| value.as_bytes().starts_with(b"STREAMING-"))
 }
 

@@ -1,7 +1,8 @@
 //! Conversion of cluster errors to S3 errors and responses.
 
 use client::Error;
-use http::{Response, StatusCode};
+use http::{HeaderValue, Response, StatusCode};
+use quick_xml::escape::partial_escape;
 use s3s::{Body, S3Error, S3ErrorCode};
 use types::{Code, Reason};
 
@@ -128,8 +129,13 @@ pub(crate) fn xml_safe(text: &str) -> String {
     if xml::is_valid_text(text) { text.to_owned() } else { text.escape_debug().to_string() }
 }
 
-/// Adds the `Resource`, `RequestId` and `ActualObjectSize` elements, which `s3s` omits, to an error response.
-pub(crate) fn add_request_context(mut response: Response<Body>, resource: &str, request_id: &str) -> Response<Body> {
+/// Adds the elements that `s3s` omits to an error response: `Resource`, `RequestId`, and those of an unsatisfiable `range`.
+pub(crate) fn add_request_context(
+    mut response: Response<Body>,
+    resource: &str,
+    range: Option<&HeaderValue>,
+    request_id: &str,
+) -> Response<Body> {
     if !response.status().is_client_error() && !response.status().is_server_error() {
         return response;
     }
@@ -137,12 +143,15 @@ pub(crate) fn add_request_context(mut response: Response<Body>, resource: &str, 
     let Some(prefix) = document.as_deref().and_then(|document| document.strip_suffix("</Error>")) else {
         return response;
     };
-    let resource = resource.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-    // Amazon's CRT client downloads by ranges, and recognizes an empty object by this element.
-    let range = response.headers().get(http::header::CONTENT_RANGE).and_then(|range| range.to_str().ok());
-    let length = range.and_then(|range| range.strip_prefix("bytes */"));
-    let length = length.map(|length| format!("<ActualObjectSize>{length}</ActualObjectSize>")).unwrap_or_default();
-    let body = format!("{prefix}{length}<Resource>{resource}</Resource><RequestId>{request_id}</RequestId></Error>");
+    let element = |name: &str, text: &str| format!("<{name}>{}</{name}>", partial_escape(text));
+    let mut body = prefix.to_owned();
+    let content_range = response.headers().get(http::header::CONTENT_RANGE).and_then(|range| range.to_str().ok());
+    if let Some(length) = content_range.and_then(|range| range.strip_prefix("bytes */")) {
+        body.extend(range.and_then(|range| range.to_str().ok()).map(|range| element("RangeRequested", range)));
+        // Amazon's CRT client downloads by ranges, and recognizes an empty object by this element.
+        body += &element("ActualObjectSize", length);
+    }
+    body.extend([element("Resource", resource), element("RequestId", request_id), "</Error>".to_owned()]);
     response.headers_mut().remove(http::header::CONTENT_LENGTH);
     *response.body_mut() = Body::from(body);
     response

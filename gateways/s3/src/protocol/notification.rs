@@ -31,7 +31,7 @@ pub(crate) fn parse(document: NotificationConfiguration) -> S3Result<Vec<Notific
     Ok(rules)
 }
 
-/// Refuses unknown elements. `s3s` skips them, so a misspelled one would remove all rules.
+/// Refuses unknown elements, also empty ones. `s3s` skips them, so a misspelled one would remove all rules.
 pub(crate) fn check_elements(document: &[u8]) -> S3Result<()> {
     let result = Deserializer::new(document).named_element("NotificationConfiguration", |root| {
         root.for_each_element(|element, name| match name {

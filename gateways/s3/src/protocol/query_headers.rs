@@ -43,7 +43,7 @@ pub(crate) fn apply(uri: &Uri, headers: &mut HeaderMap) -> S3Result<()> {
 pub(crate) fn insert(headers: &mut HeaderMap, name: &str, value: &str) -> S3Result<()> {
     let invalid = || failure::invalid("a query parameter is not valid as a header");
     let name = HeaderName::from_bytes(name.as_bytes()).map_err(|_| invalid())?;
-    let value = HeaderValue::from_str(value).map_err(|_| invalid())?;
+    let value = HeaderValue::from_bytes(value.as_bytes()).map_err(|_| invalid())?;
     headers.try_entry(name).map_err(|_| invalid())?.or_insert(value);
     Ok(())
 }
@@ -79,6 +79,8 @@ mod tests {
         let mut headers = HeaderMap::new();
         apply(&uri("X-Amz-Signature=s&X-Amz-Meta-Owner=a%20b"), &mut headers).expect("valid");
         assert_eq!((headers.len(), &headers["x-amz-meta-owner"]), (1, &HeaderValue::from_static("a b")));
+        apply(&uri("x-amz-meta-name=%C3%A9"), &mut headers).expect("valid");
+        assert_eq!(headers["x-amz-meta-name"].as_bytes(), "é".as_bytes());
         for invalid in ["x-amz-meta-%0a=b", "x-amz-meta-a=%0d%0ax-amz-acl:public-read"] {
             assert!(apply(&uri(invalid), &mut headers).is_err(), "{invalid}");
         }

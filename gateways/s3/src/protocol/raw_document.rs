@@ -14,7 +14,7 @@ use s3s::xml::{Deserialize, Deserializer};
 use s3s::{Body, S3Error, S3ErrorCode, S3Request, S3Result, StdError, dto};
 
 use crate::protocol::document::{self, DocumentErrorSlot, MAX_LENGTH};
-use crate::protocol::xml_check;
+use crate::protocol::{dialect, failure, xml_check};
 
 #[derive(Clone, Default)]
 struct RawDocument(Arc<Mutex<Vec<u8>>>);
@@ -76,14 +76,23 @@ pub(crate) fn bytes(extensions: &Extensions) -> Vec<u8> {
 
 /// The input of an operation that has a document.
 pub(crate) trait XmlInput {
+    /// The children of the root that are read, or that request nothing.
+    const ELEMENTS: &[&str];
+
     fn replace_document(&mut self, xml: &[u8]) -> S3Result<()>;
 }
 
-/// Reads the document of a request again if it has CDATA sections. They cannot be replaced earlier, because the signature covers them.
-pub(crate) fn with_cdata<T: XmlInput>(mut request: S3Request<T>) -> S3Result<S3Request<T>> {
-    let document = request.extensions.get::<RawDocument>();
-    if let Some(xml) = document.and_then(|document| xml_check::expand_cdata(&document.0.lock())) {
-        request.input.replace_document(&xml)?;
+/// Handles what `s3s` has skipped in the document of a request. It refuses unknown children of the root (invariant 5), and reads the
+/// document again if it has CDATA sections.
+pub(crate) fn with_whole_document<T: XmlInput>(mut request: S3Request<T>) -> S3Result<S3Request<T>> {
+    let Some(document) = request.extensions.get::<RawDocument>().cloned() else { return Ok(request) };
+    let document = document.0.lock();
+    if let Some(name) = xml_check::unknown_request(&document, T::ELEMENTS) {
+        let message = failure::xml_safe(&format!("The element <{name}> is not supported."));
+        return Err(S3Error::with_message(S3ErrorCode::NotImplemented, message));
+    }
+    if let Some(xml) = xml_check::expand_cdata(&document) {
+        request.input.replace_document(&dialect::standard_document(&xml))?;
     }
     Ok(request)
 }
@@ -93,8 +102,10 @@ fn parse<T: for<'xml> Deserialize<'xml>>(xml: &[u8]) -> S3Result<T> {
 }
 
 macro_rules! xml_inputs {
-    ($($input:ident.$field:ident = $wrap:expr,)+) => {
+    ($($input:ident.$field:ident = $wrap:expr => $elements:expr,)+) => {
         $(impl XmlInput for dto::$input {
+            const ELEMENTS: &[&str] = &$elements;
+
             fn replace_document(&mut self, xml: &[u8]) -> S3Result<()> {
                 self.$field = $wrap(parse(xml)?);
                 Ok(())
@@ -104,21 +115,23 @@ macro_rules! xml_inputs {
 }
 
 xml_inputs! {
-    CompleteMultipartUploadInput.multipart_upload = Some,
-    DeleteObjectsInput.delete = identity,
-    PutBucketAclInput.access_control_policy = Some,
-    PutBucketCorsInput.cors_configuration = identity,
-    PutBucketEncryptionInput.server_side_encryption_configuration = identity,
-    PutBucketLifecycleConfigurationInput.lifecycle_configuration = Some,
-    PutBucketNotificationConfigurationInput.notification_configuration = identity,
-    PutBucketOwnershipControlsInput.ownership_controls = identity,
-    PutBucketRequestPaymentInput.request_payment_configuration = identity,
-    PutBucketTaggingInput.tagging = identity,
-    PutBucketVersioningInput.versioning_configuration = identity,
-    PutObjectAclInput.access_control_policy = Some,
-    PutObjectLegalHoldInput.legal_hold = Some,
-    PutObjectLockConfigurationInput.object_lock_configuration = Some,
-    PutObjectRetentionInput.retention = Some,
-    PutObjectTaggingInput.tagging = identity,
-    PutPublicAccessBlockInput.public_access_block_configuration = identity,
+    CompleteMultipartUploadInput.multipart_upload = Some => ["Part"],
+    DeleteObjectsInput.delete = identity => ["Object", "Quiet"],
+    PutBucketAclInput.access_control_policy = Some => ["AccessControlList", "Owner"],
+    PutBucketCorsInput.cors_configuration = identity => ["CORSRule"],
+    PutBucketEncryptionInput.server_side_encryption_configuration = identity => ["Rule"],
+    // MinIO adds the time of the last change to the rules that it exports.
+    PutBucketLifecycleConfigurationInput.lifecycle_configuration = Some => ["Rule", "ExpiryUpdatedAt"],
+    PutBucketNotificationConfigurationInput.notification_configuration = identity => ["QueueConfiguration", "TopicConfiguration"],
+    PutBucketOwnershipControlsInput.ownership_controls = identity => ["Rule"],
+    PutBucketRequestPaymentInput.request_payment_configuration = identity => ["Payer"],
+    PutBucketTaggingInput.tagging = identity => ["TagSet"],
+    PutBucketVersioningInput.versioning_configuration = identity => ["MfaDelete", "Status"],
+    PutObjectAclInput.access_control_policy = Some => ["AccessControlList", "Owner"],
+    PutObjectLegalHoldInput.legal_hold = Some => ["Status"],
+    PutObjectLockConfigurationInput.object_lock_configuration = Some => ["ObjectLockEnabled", "Rule"],
+    PutObjectRetentionInput.retention = Some => ["Mode", "RetainUntilDate"],
+    PutObjectTaggingInput.tagging = identity => ["TagSet"],
+    PutPublicAccessBlockInput.public_access_block_configuration = identity
+        => ["BlockPublicAcls", "BlockPublicPolicy", "IgnorePublicAcls", "RestrictPublicBuckets"],
 }

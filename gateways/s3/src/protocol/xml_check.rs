@@ -126,6 +126,25 @@ fn walk(reader: &mut Reader<&[u8]>) -> Result<(), String> {
     }
 }
 
+/// Returns the first child of the root that is not `known`, unless it is empty or switches a feature off.
+pub(super) fn unknown_request(document: &[u8], known: &[&str]) -> Option<String> {
+    let mut reader = Reader::from_reader(document);
+    let mut is_in_root = false;
+    loop {
+        match reader.read_event().ok()? {
+            Event::Start(element) if is_in_root => {
+                let content = reader.read_text(element.name()).ok()?;
+                if !known.contains(&element.name().as_ref()) && !["", "false", "Disabled"].contains(&content.trim()) {
+                    return Some(element.name().as_ref().chars().take(MAX_QUOTED).collect());
+                }
+            }
+            Event::Start(_) => is_in_root = true,
+            Event::Eof => return None,
+            _ => {}
+        }
+    }
+}
+
 /// Returns a document with ordinary text in place of its CDATA sections, which `s3s` skips, or `None` if it has none.
 pub(super) fn expand_cdata(document: &[u8]) -> Option<Vec<u8>> {
     // The positions of the reader would not count a byte order mark.
