@@ -36,10 +36,16 @@ pub(crate) fn filter(flag: Option<&str>, file: Option<&str>, default: &str) -> R
         (None, None, None) => (default, "the default"),
     };
     // The S3 library logs whole requests, with their customer keys and tokens.
-    let silence = "s3s=off".parse().expect("the directive is valid");
-    EnvFilter::try_new(text).map(|filter| filter.add_directive(silence)).map_err(|error| {
-        CliError::Usage(format!("{source}: {text:?} is not a log filter: {error}; write a level such as info or debug"))
-    })
+    // rustls warns of each handshake in which a client has sent an address as the server's name, and then ignores that name.
+    let silenced =
+        ["s3s=off", "rustls::msgs::handshake=error"].map(|text| text.parse().expect("the directive is valid"));
+    EnvFilter::try_new(text).map(|filter| silenced.into_iter().fold(filter, EnvFilter::add_directive)).map_err(
+        |error| {
+            CliError::Usage(format!(
+                "{source}: {text:?} is not a log filter: {error}; write a level such as info or debug"
+            ))
+        },
+    )
 }
 
 fn stderr_layer<S>(format: LogFormat) -> Box<dyn Layer<S> + Send + Sync>
