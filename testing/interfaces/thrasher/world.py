@@ -128,6 +128,12 @@ class World(Cluster):
         self.kill("nn1")
         super().start()
 
+    def restart_gateway(self, role: str) -> None:
+        process = self.processes[role].pid
+        self.kill(role)
+        self.end_sessions(process)
+        self._gateway_starters[role]()
+
     def end_sessions(self, process: int) -> None:
         for session in self.json("admin", "session", "ls"):
             if session["client"].endswith(f" pid {process}"):

@@ -145,10 +145,7 @@ class KillGateway(Operation):
         return not trial.feature(Readers).files
 
     def perform(self, trial: Trial, step: Step) -> Result:
-        process = trial.world.processes["s3"].pid
-        trial.world.kill("s3")
-        trial.world.end_sessions(process)
-        return trial.require("the restart", lambda: trial.world.restart("s3"))
+        return trial.require("the restart", lambda: trial.world.restart_gateway("s3"))
 
 
 class Kills(Feature):

@@ -183,7 +183,8 @@ class Subscription:
     def _listing(self) -> dict[str, bytes]:
         pages = self.reader.api.get_paginator("list_objects_v2").paginate(Bucket=self.name, Prefix=self.rule.prefix)
         keys = [item["Key"] for page in pages for item in page.get("Contents", ()) if item["Key"].endswith(self.rule.suffix)]
-        return {key: self.reader.read(key) for key in keys}
+        # boto3 replaces the bytes that are not UTF-8, and then cannot read such a key.
+        return {key: self.reader.read(key) for key in keys if "\N{REPLACEMENT CHARACTER}" not in key}
 
     def _difference(self) -> str:
         """Describes a key in which a copy differs from the bucket."""
