@@ -64,7 +64,7 @@ class KafkaBroker:
         } | {f"listener.name.sasl_ssl.scram-sha-{bits}.sasl.jaas.config": f"{modules}.scram.ScramLoginModule required;" for bits in (256, 512)}
         self.config.write_text("".join(f"{name}={value}\n" for name, value in settings.items()))
         users = [f"--add-scram=SCRAM-SHA-{bits}=[name={USER},password={PASSWORD}]" for bits in (256, 512) if not controller]
-        subprocess.run(java("kafka.tools.StorageTool", "format", "--config", self.config, "--cluster-id", CLUSTER_ID, *users), check=True)
+        subprocess.run(java("kafka.tools.StorageTool", "format", "--config", self.config, "--cluster-id", CLUSTER_ID, *users), check=True, stdout=subprocess.DEVNULL)
 
     def start(self) -> None:
         with self.log.open("w") as log:
