@@ -103,7 +103,7 @@ async fn kept_data_does_not_make_an_open_file_complete() -> Result<()> {
     if crate::skipped("kept_data_does_not_make_an_open_file_complete") {
         return Ok(());
     }
-    let (cluster, link, remote, local) = start("timeout=90s").await?;
+    let (cluster, link, remote, local) = start("timeout=5s").await?;
     let admin = cluster.client().await?.admin();
     cluster.ashlar(&["fs", "feed", "enable", "/"])?;
     let mut files = Vec::new();
@@ -116,18 +116,17 @@ async fn kept_data_does_not_make_an_open_file_complete() -> Result<()> {
     ensure!(cluster.ashlar(&["fs", "cat", "/written", "/appended"])? == LINE.repeat(2));
     let sessions = admin.sessions().await?;
     link.set(LinkState::Down);
-    let write = |file: File| tokio::task::spawn_blocking(move || append_synced(&file).map(|()| file));
-    let writers: Vec<_> = files.into_iter().map(write).collect();
     until("the session of the mount has expired", async || {
         let remaining = admin.sessions().await?;
         Ok(sessions.iter().any(|old| remaining.iter().all(|session| session.id != old.id)))
     })
     .await?;
+    // Once the syncs have timed out, the commits wait for a connection, and are the first requests of the next session.
+    files.iter().try_for_each(|mut file| file.write_all(LINE.as_bytes()))?;
+    ensure!(files.iter().all(|file| file.sync_all().is_err()));
     link.set(LinkState::Up);
-    let mut files = Vec::new();
-    for writer in writers {
-        files.push(writer.await??);
-    }
+    until("the kept data is stored", async || Ok(files.iter().all(|file| file.sync_all().is_ok()))).await?;
+    ensure!(cluster.ashlar(&["fs", "cat", "/written", "/appended"])? == LINE.repeat(4));
     let complete = || {
         let events = cluster.ashlar(&["fs", "watch", "--json", "--once", "--from-oldest", "/"])?;
         let events = events.lines().map(serde_json::from_str).collect::<Result<Vec<serde_json::Value>, _>>()?;
