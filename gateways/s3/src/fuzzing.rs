@@ -18,6 +18,7 @@ use crate::auth::{signature, signature_v2};
 use crate::http::lenient;
 use crate::operations::put;
 use crate::protocol::cors::CorsRules;
+use crate::protocol::dialect;
 use crate::protocol::parts::{PartList, PartMetadata, UploadMetadata};
 use crate::protocol::presented_token::PresentedToken;
 use crate::protocol::sse::customer_key::CustomerKey;
@@ -26,6 +27,7 @@ use crate::protocol::sse::record::{CustomerKeyRecord, SegmentDecryptor};
 use crate::protocol::sse::request::RequestedEncryption;
 use crate::protocol::stored::StoredMetadata as _;
 use crate::protocol::sts::request::{StsAction, StsParameters};
+use crate::protocol::utf8_headers::Utf8Headers;
 use crate::protocol::{document, form as forms, tagging};
 
 const BUCKET: &str = "photos";
@@ -93,6 +95,8 @@ pub fn headers(input: &[u8]) -> bool {
     let Ok(uri) = format!("/photos/key?{query}").parse::<Uri>() else { return false };
     let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1_700_000_000);
     lenient::ignored_headers(&headers);
+    Utf8Headers::find(&Method::PUT, &uri, &headers);
+    dialect::standard_target(&Method::GET, &uri, false);
     signature::signature(&headers, &uri, 1.7e9);
     let results = [
         document::expected(&Method::PUT, uri.query(), &headers).is_ok(),

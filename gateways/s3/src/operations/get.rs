@@ -322,13 +322,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn range_of_empty_object_is_not_satisfiable() {
-        for range in ["bytes=0-", "bytes=0-0", "bytes=-1", "bytes=-0"] {
+    fn only_a_suffix_of_an_empty_object_is_satisfiable() {
+        for range in ["bytes=0-", "bytes=0-0", "bytes=-0"] {
             let range = Range::parse(range).expect("valid");
             let error = select_range(&test_object(0), Some(&range), None).err().expect("the range is not satisfiable");
             assert_eq!(*error.code(), S3ErrorCode::InvalidRange, "{range:?}");
             assert_eq!(error.headers().expect("the error has headers")["content-range"], "bytes */0");
         }
+        let whole = select_range(&test_object(0), Some(&Range::Suffix { length: 1 }), None).expect("satisfiable");
+        assert_eq!((whole.end, whole.content_range), (0, None));
         let suffix = select_range(&test_object(10), Some(&Range::parse("bytes=-3").expect("valid")), None)
             .expect("the range is satisfiable");
         assert_eq!((suffix.start, suffix.end, suffix.content_range.as_deref()), (7, 10, Some("bytes 7-9/10")));
