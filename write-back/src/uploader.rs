@@ -120,7 +120,7 @@ impl Uploader {
     }
 
     /// Returns the client that commits data of a file. Without the session of a lock, it is bound to that of the writer's handle:
-    /// a commit that overtook the handle of a new session would tell subscribers that the file is complete.
+    /// a commit that overtook the handle of a new session would report the file as complete.
     pub(crate) async fn commit_client(&self, inode: InodeId, session: Option<SessionId>) -> Client {
         match (session, self.registry.get()) {
             (None, Some(registry)) => self.client(registry.session_of(inode).await),

@@ -172,6 +172,7 @@ def test_paths_of_minio_beside_a_bucket_of_that_name(s3, wire, bucket):
     for key in ("health/live", "admin/v3/info"):
         s3.put_object(Bucket="minio", Key=key, Body=b"text")
         assert read(s3, Bucket="minio", Key=key) == b"text"
+    expect(wire.request("GET", "/minio/health/live?events=1"), 200)
     assert probe("live") == b""
     allow_everyone(s3, "minio")
     assert (probe("live"), probe("ready")) == (b"text", b"")

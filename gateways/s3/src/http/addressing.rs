@@ -36,7 +36,8 @@ impl HostResolver {
         request: &Request<B>,
     ) -> impl Future<Output = S3Result<Option<HostBucket>>> + use<'_, B> {
         let candidate = self.candidate(request);
-        let is_creation = request.method() == Method::PUT && request.uri() == "/";
+        let is_creation =
+            request.method() == Method::PUT && request.uri().path() == "/" && request.uri().query().is_none();
         async move {
             let Some((bucket, is_in_domain)) = candidate else { return Ok(None) };
             let is_bucket =

@@ -90,7 +90,7 @@ fn has_readable_document(method: &Method, uri: &Uri, headers: &HeaderMap) -> boo
     dialect::has_document(method, uri) && !document::is_chunked(headers) && form::boundary(method, headers).is_none()
 }
 
-/// Fails as `s3s` does, so that the server can tell the client the cause.
+/// Fails with the errors of `s3s`, which the server replaces with their causes.
 async fn read_standard_document(mut body: Body) -> S3Result<Body> {
     let document = body.store_all_limited(document::MAX_LENGTH).await.map_err(|error| {
         let is_too_long = error.is::<BodySizeLimitExceeded>();

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use http::header::AUTHORIZATION;
-use http::{Method, Request, Response, StatusCode};
+use http::{Method, Request, Response, StatusCode, Uri};
 use s3s::{Body, S3Error, S3ErrorCode, S3Result};
 
 use crate::protocol::failure::respond;
@@ -45,8 +45,11 @@ impl HealthCheck {
 }
 
 /// Refuses the request of `mc watch`, which `s3s` would answer with a listing (invariant 5).
-pub(crate) fn refuse_listening(query: Option<&str>) -> S3Result<()> {
-    if !query::has(query, "events") {
+pub(crate) fn refuse_listening(uri: &Uri, is_bucket_in_host: bool) -> S3Result<()> {
+    // The link to an object may have any parameter of its application.
+    let path = uri.path().trim_matches('/');
+    let has_key = if is_bucket_in_host { !path.is_empty() } else { path.contains('/') };
+    if has_key || !query::has(uri.query(), "events") {
         return Ok(());
     }
     let message = "Listening for events is not supported; use `ashlar fs watch`, or the notifications of the bucket.";

@@ -241,9 +241,10 @@ impl S3Server {
         body: DrainableBody<PacedBody<Incoming>>,
     ) -> Result<Response<Body>, s3s::HttpError> {
         let query = head.uri.query();
+        let is_bucket_in_host = head.extensions.get::<HostBucket>().is_some();
         let validation = signature::check(&mut head.headers)
             .and_then(|()| signature_v2::check(query, &mut head.headers, SystemTime::now()))
-            .and_then(|()| minio::refuse_listening(query))
+            .and_then(|()| minio::refuse_listening(&head.uri, is_bucket_in_host))
             .and_then(|()| document::expected(&head.method, query, &head.headers));
         let expected_digests = match validation {
             Ok(expected_digests) => expected_digests,
@@ -275,7 +276,7 @@ impl S3Server {
             },
         };
         let body = raw_document::capture(&mut head, body, document_error.clone());
-        let service = if head.extensions.get::<HostBucket>().is_some() { &self.by_host } else { &self.by_path };
+        let service = if is_bucket_in_host { &self.by_host } else { &self.by_path };
         let mut response = service.call(Request::from_parts(head, body)).await?;
         // `s3s` reports its size limit as an internal error, which clients would retry.
         if is_too_long && response.status() == StatusCode::INTERNAL_SERVER_ERROR {
