@@ -39,6 +39,8 @@ pub(crate) struct AppendBuffer {
     accepted: u64,
     /// The data of the commit in flight.
     in_flight: Bytes,
+    /// The known end of the file when that commit began.
+    end_before_commit: u64,
     /// Whether a task is committing the pending data.
     has_committer: bool,
     /// The time of the last write, if its call may continue.
@@ -62,6 +64,15 @@ impl AppendBuffer {
     /// Returns the bytes that are not known to be stored.
     pub(crate) fn bytes(&self) -> u64 {
         (self.pending.len() + self.in_flight.len()) as u64
+    }
+
+    /// Returns the length that a file with the known end `end` has after all appends.
+    ///
+    /// The reply to another request may overtake that of the commit in flight, and `end` then includes its data. Growth since the
+    /// commit began therefore counts as that data: the length may lag behind other writers, but never exceeds the content.
+    pub(crate) fn length_after(&self, end: u64) -> u64 {
+        let included = end.saturating_sub(self.end_before_commit).min(self.in_flight.len() as u64);
+        end + self.bytes() - included
     }
 
     /// Returns the buffered data within `range` of a file that ends at `end` without it.
@@ -109,8 +120,8 @@ impl AppendBuffer {
         timeout.checked_sub(self.open_call?.elapsed()).filter(|remaining| !remaining.is_zero())
     }
 
-    /// Takes all pending data for a commit. After `None`, the committing task must end.
-    pub(crate) fn take(&mut self) -> Option<AppendBatch> {
+    /// Takes all pending data for a commit to a file with the known end `end`. After `None`, the committing task must end.
+    pub(crate) fn take(&mut self, end: u64) -> Option<AppendBatch> {
         if self.pending_writes == 0 {
             self.has_committer = false;
             return None;
@@ -118,6 +129,7 @@ impl AppendBuffer {
         self.is_awaited = false;
         let data = self.pending.split().freeze();
         self.in_flight = data.clone();
+        self.end_before_commit = end;
         let writes = std::mem::take(&mut self.pending_writes);
         let origin = std::mem::take(&mut self.origin);
         Some(AppendBatch { data, writes, origin })
@@ -145,7 +157,7 @@ mod tests {
         }
         appends.push(b"the end", WriteOrigin::default());
         assert!(appends.continuation_wait().is_none() && appends.is_full());
-        assert_eq!(appends.take().expect("a batch").data.len(), 5 * longest.len() - 9);
+        assert_eq!(appends.take(0).expect("a batch").data.len(), 5 * longest.len() - 9);
         for _ in 0..MAX_ATOMIC_CALL / longest.len() {
             appends.push(&longest, WriteOrigin::default());
         }
@@ -153,17 +165,30 @@ mod tests {
     }
 
     #[test]
+    fn commit_in_flight_counts_once() {
+        let mut appends = AppendBuffer::default();
+        appends.push(&[1; 10], WriteOrigin::default());
+        assert_eq!(appends.length_after(100), 110);
+        appends.take(100).expect("a batch");
+        appends.push(&[2; 3], WriteOrigin::default());
+        // Not committed; committed in part; committed; committed with another client's append.
+        assert_eq!([100, 104, 110, 150].map(|end| appends.length_after(end)), [113, 113, 113, 153]);
+        appends.finish_commit();
+        assert_eq!(appends.length_after(110), 113);
+    }
+
+    #[test]
     fn appends_during_a_commit_join_the_next_one_in_order() {
         let mut appends = AppendBuffer::default();
         let [normal, clearing] = [false, true].map(|clear_suid| WriteOrigin { clear_suid, session: None });
         assert!(appends.push(b"one ", normal), "the first append starts a committer");
-        let first = appends.take().expect("a batch");
+        let first = appends.take(0).expect("a batch");
         assert!(!appends.push(b"two ", clearing) && !appends.push(b"three", normal), "the committer is running");
         assert_eq!((&first.data[..], first.writes, first.origin), (&b"one "[..], 1, normal));
         assert_eq!((appends.bytes(), appends.accepted()), (13, 3));
-        let second = appends.take().expect("a second batch");
+        let second = appends.take(0).expect("a second batch");
         assert_eq!((&second.data[..], second.writes, second.origin), (&b"two three"[..], 2, clearing));
-        assert!(appends.take().is_none());
+        assert!(appends.take(0).is_none());
         assert!(appends.push(b"four", normal), "the committer has ended");
     }
 }

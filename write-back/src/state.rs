@@ -223,7 +223,7 @@ impl FileState {
     /// Returns the attributes with the effect of dirty data.
     pub(crate) fn effective_attributes(&self) -> Attributes {
         let mut attributes = self.attributes.clone();
-        attributes.length = ByteSize::new(self.end_of_runs() + self.appends.bytes());
+        attributes.length = ByteSize::new(self.appends.length_after(self.end_of_runs()));
         if let Some(written_at) = self.written_at.filter(|_| self.is_dirty()) {
             attributes.mtime = attributes.mtime.max(Timestamp::from(written_at));
             attributes.ctime = attributes.ctime.max(attributes.mtime);

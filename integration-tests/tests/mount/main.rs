@@ -1,6 +1,7 @@
 //! Tests of the FUSE mount through system calls. They share one binary to save link time.
 
 mod allocation;
+mod appends;
 mod block_map;
 mod cache_age;
 mod coherence;

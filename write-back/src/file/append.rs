@@ -68,7 +68,8 @@ impl BufferedFile {
             }
             let (AppendBatch { data, writes, origin }, written_at, length) = {
                 let mut state = self.lock();
-                let Some(batch) = state.appends.take() else { return };
+                let end = state.end_of_runs();
+                let Some(batch) = state.appends.take(end) else { return };
                 (batch, state.written_at, state.attributes.length.get())
             };
             let options = ContentOptions {
