@@ -22,6 +22,7 @@ pub(crate) mod protection;
 pub(crate) mod purge;
 pub(crate) mod reencryption;
 pub(crate) mod report;
+mod s3_rights;
 pub(crate) mod sessions;
 pub(crate) mod sign_on;
 pub(crate) mod space;

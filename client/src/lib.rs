@@ -129,12 +129,15 @@ pub use model::options::{
 };
 pub use model::place::Place;
 pub use model::placement::{Copies, DirectoryPolicy, DirectorySetting, InForce, ParseSpreadError, Spread};
+pub use model::s3_rights::{EffectiveRights, NamedPolicy, S3Rights};
 pub use model::sign_in::{Authentication, IdentityProvider, SignInError};
 pub use model::snapshot::{
     Snapshot, SnapshotDirectory, SnapshotOrigin, SnapshotSchedule, SnapshotSpace, SnapshotSummary, Standby,
     is_in_snapshot, snapshots_of,
 };
 pub use model::storage_class::{ClassCatalog, ClassProgress};
+#[doc(hidden)]
+pub use snapshot_copy::bandwidth::Bandwidth;
 pub use snapshot_copy::mirror::{Mirror, MirrorOptions, MirrorRound};
 pub use snapshot_copy::progress::TransferProgress;
 pub use snapshot_copy::restore::SnapshotRestoreOptions;

@@ -15,6 +15,7 @@ pub(crate) mod object_state;
 pub(crate) mod options;
 pub(crate) mod place;
 pub(crate) mod placement;
+pub(crate) mod s3_rights;
 pub(crate) mod sign_in;
 pub(crate) mod snapshot;
 pub(crate) mod storage_class;

@@ -16,6 +16,7 @@ pub mod fuzzing;
 mod listing;
 mod moved_file;
 mod notifications;
+mod origin;
 mod properties;
 mod reader;
 mod recovery;
@@ -43,12 +44,13 @@ pub use crate::files::writer::StoredPart;
 pub use crate::model::notification::{
     DeliveryProgress, Notification, NotificationPage, NotificationTarget, SubscriptionStatus,
 };
-pub use access_keys::{AccessKey, NewAccessKey};
+pub use access_keys::{AccessKey, AccessKeyDetails, NewAccessKey};
 pub use buckets::{Bucket, BucketSetting};
 pub use condition::Condition;
 pub use encryption::{CUSTOMER_KEY_MARK, customer_key_attributes};
 pub use listing::{ClassifiedKeyPage, KeyItem, KeyPage, ListKeys};
 pub(crate) use notifications::DELIVERY_LEVEL;
+pub use origin::ObjectOrigin;
 pub use properties::{Algorithm, Checksum, Properties};
 pub use reader::ObjectReader;
 pub use sparse::SparseObjectWriter;

@@ -4,7 +4,7 @@
 //! a plan that cannot finish, and `transfer` carries it out. `state` lists what is copied of an inode.
 
 mod attributes;
-mod bandwidth;
+pub(crate) mod bandwidth;
 mod bucket_map;
 mod buckets;
 mod check;

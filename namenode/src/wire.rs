@@ -20,6 +20,7 @@ mod page_size;
 mod precondition;
 pub(crate) mod relay;
 mod reply;
+pub(crate) mod s3_rights;
 mod sessions;
 pub(crate) mod snapshots;
 mod stripes;
@@ -62,7 +63,7 @@ pub(crate) use inherited::{inherit, intended_path, is_unnamed, spread};
 pub(crate) use inventory::{ReplicaChangeBatch, deltas, digests, page};
 pub(crate) use journals::JournalTail;
 pub(crate) use key_options::{chosen_key, file_target, key_options};
-pub(crate) use keys::{access_keys, buckets, key_page, opened_object};
+pub(crate) use keys::{access_key, access_keys, buckets, key_page, opened_object};
 pub(crate) use page_size::fit_page;
 pub(crate) use precondition::precondition;
 pub(crate) use reply::{

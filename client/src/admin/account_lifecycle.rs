@@ -1,7 +1,7 @@
 //! Renames and adopts users, manages groups, and lists logins. All of it requires the superuser and cluster level 5.
 
 use proto::v1;
-use proto::v1::change_account_request::{AddGroup, AdoptUser, Order as AccountOrder, RemoveGroup};
+use proto::v1::change_account_request::{AddGroup, AdoptUser, AllocateUser, Order as AccountOrder, RemoveGroup};
 use proto::v1::change_user::{Order, Release};
 use proto::v1::find_users::{Kind, LoginsOf};
 use types::{Code, Timestamp};
@@ -66,6 +66,11 @@ impl Admin {
         self.change_account("adopt user", name, AccountOrder::AdoptUser(AdoptUser {})).await
     }
 
+    /// Adds a user whose uid and gid are an id that nothing has used.
+    pub async fn add_user_with_new_id(&self, name: &str) -> Result<(), Error> {
+        self.change_account("add user", name, AccountOrder::AllocateUser(AllocateUser {})).await
+    }
+
     /// Adds a group, with an allocated gid unless one is given. `claim` is the value in tokens that selects it instead of its name.
     pub async fn add_group(&self, name: &str, gid: Option<u32>, claim: Option<&str>) -> Result<(), Error> {
         self.change_account(
@@ -86,7 +91,12 @@ impl Admin {
         self.change_account("remove group", name, AccountOrder::RemoveGroup(RemoveGroup {})).await
     }
 
-    async fn change_account(&self, operation: &'static str, name: &str, order: AccountOrder) -> Result<(), Error> {
+    pub(super) async fn change_account(
+        &self,
+        operation: &'static str,
+        name: &str,
+        order: AccountOrder,
+    ) -> Result<(), Error> {
         let request =
             &v1::ChangeAccountRequest { name: name.to_owned(), by: self.operator().to_owned(), order: Some(order) };
         let route = self.sign_on_route();

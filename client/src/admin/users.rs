@@ -100,13 +100,12 @@ impl Client {
     }
 
     pub(super) async fn find_users(&self, kind: v1::find_users::Kind, with_history: bool) -> Result<v1::Users, Fault> {
-        match self
-            .0
-            .metadata
-            .call(Op::FindUsers(v1::FindUsers { kind: Some(kind), with_history }), Scope::Read)
-            .await?
-            .0
-        {
+        self.send_user_query(v1::FindUsers { kind: Some(kind), with_history, ..v1::FindUsers::default() }).await
+    }
+
+    pub(super) async fn send_user_query(&self, query: v1::FindUsers) -> Result<v1::Users, Fault> {
+        let op = Op::FindUsers(v1::FindUsers { knows_rights: true, ..query });
+        match self.0.metadata.call(op, Scope::Read).await?.0 {
             v1::reply::Result::Users(found) => Ok(found),
             other => Err(Metadata::unexpected(&other)),
         }

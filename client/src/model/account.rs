@@ -7,6 +7,7 @@ use types::Timestamp;
 
 use crate::model::config::User;
 use crate::model::error::{self, Fault};
+use crate::model::s3_rights::S3Rights;
 use crate::model::wire;
 
 /// A user of the cluster, with its source and the subjects that sign in as it.
@@ -34,6 +35,8 @@ pub struct Account {
     /// What another cluster needs to merge the user with its own copy. Only [`Client::export_accounts`](crate::Client::export_accounts)
     /// fills it in.
     pub history: Vec<u8>,
+    /// The user's own policies, if an operator has ever set any.
+    pub rights: Option<S3Rights>,
 }
 
 impl Account {
@@ -51,7 +54,18 @@ impl Account {
             subjects: Vec::new(),
             former_names: Vec::new(),
             history: Vec::new(),
+            rights: None,
         }
+    }
+
+    /// Returns the names of the user's own policies.
+    pub fn policies(&self) -> &[String] {
+        self.rights.as_ref().map_or(&[], |rights| &rights.policies)
+    }
+
+    /// Returns whether the user has only what policies allow, and no interface but S3.
+    pub fn is_s3_only(&self) -> bool {
+        self.rights.as_ref().is_some_and(|rights| rights.s3_only)
     }
 
     /// Returns a value that changes whenever the user is signed out, disabled, or removed and added again.
@@ -76,6 +90,7 @@ impl Account {
             subjects: wire.subjects.into_iter().map(Subject::from_wire).collect(),
             former_names: wire.former_names,
             history: wire.history,
+            rights: wire.rights.map(S3Rights::from_wire),
         })
     }
 
@@ -91,6 +106,7 @@ impl Account {
             subjects: self.subjects.iter().map(Subject::to_wire).collect(),
             former_names: Vec::new(),
             history: self.history.clone(),
+            rights: self.rights.as_ref().map(S3Rights::to_wire),
         }
     }
 }
@@ -109,12 +125,19 @@ pub struct Group {
     pub claim: Option<String>,
     /// The counterpart of [`Account::history`].
     pub history: Vec<u8>,
+    /// The policies of the members, if an operator has ever set any.
+    pub rights: Option<S3Rights>,
 }
 
 impl Group {
     /// Creates a group, for [`Admin::import_accounts`](crate::Admin::import_accounts).
     pub const fn new(name: String, gid: u32, source: AccountSource) -> Self {
-        Self { name, gid, source, claim: None, history: Vec::new() }
+        Self { name, gid, source, claim: None, history: Vec::new(), rights: None }
+    }
+
+    /// Returns the names of the attached policies.
+    pub fn policies(&self) -> &[String] {
+        self.rights.as_ref().map_or(&[], |rights| &rights.policies)
     }
 
     pub(crate) fn from_wire(wire: v1::Group) -> Self {
@@ -125,6 +148,7 @@ impl Group {
             source: AccountSource::from_wire(wire.source),
             claim,
             history: wire.history,
+            rights: wire.rights.map(S3Rights::from_wire),
         }
     }
 
@@ -135,6 +159,7 @@ impl Group {
             source: self.source.to_wire(),
             claim: String::new(),
             history: self.history.clone(),
+            rights: self.rights.as_ref().map(S3Rights::to_wire),
         }
     }
 }

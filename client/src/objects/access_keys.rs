@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 
 use proto::v1;
+use proto::v1::find_access_keys::Kind;
 use proto::v1::op::Kind as Op;
 use types::Timestamp;
 
@@ -13,6 +14,7 @@ use crate::metadata::{Metadata, Scope};
 use crate::model::account::KeyOwner;
 use crate::model::config::User;
 use crate::model::error::{Error, Fault};
+use crate::model::s3_rights::EffectiveRights;
 use crate::model::{error, wire};
 
 /// An access key with its encrypted secret.
@@ -26,12 +28,32 @@ pub struct AccessKey {
     pub user: User,
     /// The name of the user that the key follows, if any.
     pub name: Option<String>,
-    /// Whether the key is unusable because its user is disabled, or because it has expired.
+    /// Whether the key is unusable: it or its user is disabled, or it has expired.
+    ///
+    /// Except in [`AccessKeyDetails`], it is also set if any policy applies to the key, because the caller cannot obey that.
     pub disabled: bool,
     /// The encrypted secret, as it is stored.
     pub sealed: Vec<u8>,
     /// The time at which the key was created.
     pub created: Timestamp,
+}
+
+/// An access key with its restrictions.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AccessKeyDetails {
+    /// The key.
+    pub key: AccessKey,
+    /// The time from which the key is refused.
+    pub expires: Option<Timestamp>,
+    /// The policy that limits the key to some S3 requests. Whatever does not enforce it must refuse the key.
+    pub policy: Option<String>,
+    /// Whether an operator has disabled the key itself.
+    pub suspended: bool,
+    /// Whether a key pair was created with the key.
+    pub has_key_pair: bool,
+    /// The policies of its user. Listings leave them out.
+    pub rights: EffectiveRights,
 }
 
 /// An access key that is to be stored.
@@ -50,12 +72,28 @@ pub struct NewAccessKey {
     pub acts_for: Vec<RangeInclusive<u32>>,
     /// The time from which both are refused. It needs cluster level 5.
     pub expires: Option<Timestamp>,
+    /// A validated policy that limits a key without a key pair to some S3 requests. This and the following fields need level 5.
+    pub policy: Option<String>,
+    /// Whether the key is stored as disabled.
+    pub suspended: bool,
+    /// Whether it atomically replaces a key with its id, which must have no key pair.
+    pub replaces: bool,
 }
 
 impl NewAccessKey {
     /// Creates a key without a key pair, which does not expire.
     pub fn new(id: &str, owner: KeyOwner, sealed: Vec<u8>) -> Self {
-        Self { id: id.to_owned(), owner, sealed, key_pair: None, acts_for: Vec::new(), expires: None }
+        Self {
+            id: id.to_owned(),
+            owner,
+            sealed,
+            key_pair: None,
+            acts_for: Vec::new(),
+            expires: None,
+            policy: None,
+            suspended: false,
+            replaces: false,
+        }
     }
 }
 
@@ -94,9 +132,12 @@ impl Objects {
 
     /// Stores an access key with any of its options. Requires the superuser.
     pub async fn store_access_key(&self, key: NewAccessKey) -> Result<(), Error> {
-        let NewAccessKey { id, owner, sealed, key_pair, acts_for, expires } = key;
+        let NewAccessKey { id, owner, sealed, key_pair, acts_for, expires, policy, suspended, replaces } = key;
         let failure = |fault| Error::new("store access key", id.as_str(), fault);
-        if expires.is_some() {
+        if policy.as_deref() == Some("") {
+            return Err(failure(Fault::refused(types::Code::InvalidArgument, "the policy is empty")));
+        }
+        if expires.is_some() || policy.is_some() || suspended || replaces {
             self.0.require_lifecycle().await.map_err(failure)?;
         }
         let (user, principal) = match owner {
@@ -112,9 +153,11 @@ impl Objects {
             acts_for: acts_for.iter().map(|range| v1::UidRange { first: *range.start(), last: *range.end() }).collect(),
             // Zero would mean that the key never expires.
             expires: expires.map_or(0, |time| time.nanos().max(1)),
+            policy: policy.unwrap_or_default(),
+            suspended,
             ..Default::default()
         };
-        let put = Op::PutAccessKey(v1::PutAccessKey { key: Some(key) });
+        let put = Op::PutAccessKey(v1::PutAccessKey { key: Some(key), replace: replaces });
         self.0.0.metadata.call(put, Scope::Update).await.map(drop).map_err(failure)
     }
 
@@ -131,26 +174,36 @@ impl Objects {
     ///
     /// - [`Code::NotFound`](types::Code::NotFound) if the key does not exist.
     pub async fn access_key(&self, id: &str) -> Result<AccessKey, Error> {
-        let keys = self.find_access_keys(v1::find_access_keys::Kind::Id(id.to_owned())).await.and_then(|keys| {
-            keys.into_iter()
-                .next()
-                .map(|(key, _)| key)
-                .ok_or_else(|| error::protocol_fault("the reply lacks the requested access key"))
-        });
-        keys.map_err(|fault| Error::new("look up access key", id, fault))
+        Ok(self.find_access_key(id, false).await?.key)
+    }
+
+    /// Returns an access key like [`Self::access_key`], with the restrictions that the caller must then enforce.
+    pub async fn access_key_details(&self, id: &str) -> Result<AccessKeyDetails, Error> {
+        self.find_access_key(id, true).await
     }
 
     /// Returns all access keys, ordered by id.
     pub async fn access_keys(&self) -> Result<Vec<AccessKey>, Error> {
-        Ok(self.access_keys_with_expiry().await?.into_iter().map(|(key, _)| key).collect())
+        Ok(self.list_access_keys(false).await?.into_iter().map(|details| details.key).collect())
     }
 
-    /// Returns all access keys like [`Self::access_keys`], each with the time at which it expires.
-    pub async fn access_keys_with_expiry(&self) -> Result<Vec<(AccessKey, Option<Timestamp>)>, Error> {
-        let mut keys: Vec<(AccessKey, _)> = Vec::new();
+    /// Returns all access keys like [`Self::access_keys`], with their own restrictions.
+    pub async fn access_keys_with_details(&self) -> Result<Vec<AccessKeyDetails>, Error> {
+        self.list_access_keys(true).await
+    }
+
+    async fn find_access_key(&self, id: &str, knows_rights: bool) -> Result<AccessKeyDetails, Error> {
+        let found = self.find_access_keys(Kind::Id(id.to_owned()), knows_rights).await.and_then(|keys| {
+            keys.into_iter().next().ok_or_else(|| error::protocol_fault("the reply lacks the requested access key"))
+        });
+        found.map_err(|fault| Error::new("look up access key", id, fault))
+    }
+
+    async fn list_access_keys(&self, knows_rights: bool) -> Result<Vec<AccessKeyDetails>, Error> {
+        let mut keys: Vec<AccessKeyDetails> = Vec::new();
         loop {
-            let after = keys.last().map(|(last, _)| last.id.clone()).unwrap_or_default();
-            let page = self.find_access_keys(v1::find_access_keys::Kind::After(after)).await;
+            let after = keys.last().map(|last| last.key.id.clone()).unwrap_or_default();
+            let page = self.find_access_keys(Kind::After(after), knows_rights).await;
             let page = page.map_err(|fault| Error::new("list", "the access keys", fault))?;
             if page.is_empty() {
                 return Ok(keys);
@@ -159,11 +212,8 @@ impl Objects {
         }
     }
 
-    async fn find_access_keys(
-        &self,
-        kind: v1::find_access_keys::Kind,
-    ) -> Result<Vec<(AccessKey, Option<Timestamp>)>, Fault> {
-        let op = Op::FindAccessKeys(v1::FindAccessKeys { kind: Some(kind) });
+    async fn find_access_keys(&self, kind: Kind, knows_rights: bool) -> Result<Vec<AccessKeyDetails>, Fault> {
+        let op = Op::FindAccessKeys(v1::FindAccessKeys { kind: Some(kind), knows_rights });
         match self.0.0.metadata.call(op, Scope::Read).await?.0 {
             v1::reply::Result::AccessKeys(page) => page.keys.into_iter().map(access_key).collect(),
             other => Err(Metadata::unexpected(&other)),
@@ -171,12 +221,18 @@ impl Objects {
     }
 }
 
-fn access_key(wire: v1::AccessKey) -> Result<(AccessKey, Option<Timestamp>), Fault> {
+fn access_key(wire: v1::AccessKey) -> Result<AccessKeyDetails, Fault> {
     let v1::Principal { uid, gid, groups, .. } =
         wire.principal.ok_or_else(|| error::protocol_fault("an access key has no principal"))?;
     let created = Timestamp::from_nanos(wire.created);
     let name = Some(wire.user).filter(|name| !name.is_empty());
     let user = User { uid, gid, groups };
-    let expires = (wire.expires != 0).then(|| Timestamp::from_nanos(wire.expires));
-    Ok((AccessKey { id: wire.id, user, name, disabled: wire.disabled, sealed: wire.sealed, created }, expires))
+    Ok(AccessKeyDetails {
+        key: AccessKey { id: wire.id, user, name, disabled: wire.disabled, sealed: wire.sealed, created },
+        expires: (wire.expires != 0).then(|| Timestamp::from_nanos(wire.expires)),
+        policy: Some(wire.policy).filter(|policy| !policy.is_empty()),
+        suspended: wire.suspended,
+        has_key_pair: !wire.public_key.is_empty(),
+        rights: EffectiveRights::from_wire(wire.rights),
+    })
 }

@@ -309,6 +309,26 @@ impl Objects {
         completion: Completion,
         lock: ObjectLock,
     ) -> Result<Versioned<Stored>, Error> {
+        self.complete(upload, completion, lock, None).await
+    }
+
+    /// Completes an upload like [`Self::complete_upload`], as the copy of a version in another store. Requires the owner of the bucket.
+    pub async fn complete_copy(
+        &self,
+        upload: &UploadName,
+        completion: Completion,
+        origin: super::ObjectOrigin,
+    ) -> Result<Versioned<Stored>, Error> {
+        self.complete(upload, completion, ObjectLock::default(), Some(origin.wire)).await
+    }
+
+    async fn complete(
+        &self,
+        upload: &UploadName,
+        completion: Completion,
+        lock: ObjectLock,
+        origin: Option<v1::ObjectOrigin>,
+    ) -> Result<Versioned<Stored>, Error> {
         let client = self.client();
         let Completion { parts, etag, properties, attributes, condition, part_list } = completion;
         let part = |(number, inode): (u16, InodeId)| v1::PartName { number: number.into(), inode: inode.get() };
@@ -323,6 +343,7 @@ impl Objects {
             condition: condition.map(Condition::into_wire),
             part_list,
             lock: versions::wire_lock(lock),
+            origin,
         };
         let stored = writer::send_store(client, Op::CompleteUpload(op), lock).await;
         stored.map_err(|fault| Error::new("complete", upload.display_name(), fault))

@@ -210,6 +210,7 @@ impl Objects {
             bucket: bucket.to_owned(),
             key: key::to_path(key),
             condition: condition.map(Condition::into_wire),
+            origin: None,
         };
         self.remove(Op::DeleteKey(op)).await.map_err(|fault| Error::new("delete", display_name(bucket, key), fault))
     }
@@ -241,7 +242,7 @@ impl Objects {
             .map_err(|fault| Error::new("delete a version of", display_name(bucket, key), fault))
     }
 
-    async fn remove(&self, op: Op) -> Result<Option<ObjectVersion>, Fault> {
+    pub(super) async fn remove(&self, op: Op) -> Result<Option<ObjectVersion>, Fault> {
         match self.0.0.metadata.call(op, Scope::Update).await?.0 {
             Reply::Object(object) => object.version.map(read_version).transpose(),
             _ => Ok(None),

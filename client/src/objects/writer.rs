@@ -5,7 +5,7 @@ use proto::v1;
 use proto::v1::op::Kind as Op;
 use proto::v1::publish::Content;
 
-use super::{Condition, ObjectLock, PutOptions, Stored, Versioned, display_name, key, versions};
+use super::{Condition, ObjectLock, ObjectOrigin, PutOptions, Stored, Versioned, display_name, key, versions};
 use crate::client::Client;
 use crate::files::writer::{ClosedFile, FileWriter};
 use crate::metadata::{Metadata, Scope};
@@ -66,8 +66,22 @@ impl ObjectWriter {
     ///
     /// Also returns `Code::InvalidArgument` if the bucket has no object lock, or the retention does not end in the future.
     pub async fn finish_version(self, options: PutOptions, lock: ObjectLock) -> Result<Versioned<Stored>, Error> {
+        self.publish(options, lock, None).await
+    }
+
+    /// Stores the object like [`Self::finish`], as the copy of a version in another store. Requires the owner of the bucket.
+    pub async fn finish_copy(self, options: PutOptions, origin: ObjectOrigin) -> Result<Versioned<Stored>, Error> {
+        self.publish(options, ObjectLock::default(), Some(origin.wire)).await
+    }
+
+    async fn publish(
+        self,
+        options: PutOptions,
+        lock: ObjectLock,
+        origin: Option<v1::ObjectOrigin>,
+    ) -> Result<Versioned<Stored>, Error> {
         let Self { bucket, key, file } = self;
-        let publish = v1::Publish { lock: versions::wire_lock(lock), ..publish(&bucket, &key, None, options) };
+        let publish = v1::Publish { lock: versions::wire_lock(lock), origin, ..publish(&bucket, &key, None, options) };
         let stored = match file.close_as(publish).await {
             Ok(ClosedFile::Object { attributes, etag, version, encryption_key }) => {
                 versions::write_result(Stored { attributes, etag }, encryption_key, version, lock)
@@ -97,6 +111,7 @@ pub(super) fn publish(bucket: &str, key: &[u8], content: Option<Content>, option
         attributes: attributes.into_iter().map(|(name, value)| v1::Attribute { name, value }).collect(),
         condition: condition.map(Condition::into_wire),
         lock: None,
+        origin: None,
     }
 }
 

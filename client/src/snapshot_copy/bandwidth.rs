@@ -1,4 +1,4 @@
-//! Limits the rate at which a mirror reads content.
+//! Limits the rate at which a mirror or an import reads content.
 
 use std::time::Duration;
 
@@ -12,14 +12,15 @@ const MIN_PIECE: u64 = 64 << 10;
 
 /// A rate limiter, shared by all concurrent copies. The default is unlimited.
 #[derive(Debug, Default)]
-pub(super) struct Bandwidth {
+pub struct Bandwidth {
     bytes_per_second: Option<u64>,
     /// The time until which the admitted bytes use up the limit.
     busy_until: Mutex<Option<Instant>>,
 }
 
 impl Bandwidth {
-    pub(super) fn new(per_second: Option<ByteSize>) -> Self {
+    /// Creates a limiter for this many bytes per second.
+    pub fn new(per_second: Option<ByteSize>) -> Self {
         Self { bytes_per_second: per_second.map(|rate| rate.get().max(1)), busy_until: Mutex::default() }
     }
 
@@ -29,7 +30,7 @@ impl Bandwidth {
     }
 
     /// Waits until the limit has room for more bytes.
-    pub(super) async fn admit(&self, bytes: u64) {
+    pub async fn admit(&self, bytes: u64) {
         let Some(rate) = self.bytes_per_second else { return };
         let deadline = {
             let mut busy_until = self.busy_until.lock();

@@ -25,6 +25,8 @@ pub mod limits;
 pub mod lock;
 #[doc(hidden)]
 pub mod lock_delegation;
+#[doc(hidden)]
+pub mod names;
 pub mod notification;
 mod number;
 pub mod object_key;

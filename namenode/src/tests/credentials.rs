@@ -109,7 +109,11 @@ async fn cve_2021_39231_users_and_gateways_call_no_method_of_nodes_or_operators(
             ..Default::default()
         };
         assert_eq!(
-            code(&operator.update(sequence, Kind::PutAccessKey(v1::PutAccessKey { key: Some(key) })).await),
+            code(
+                &operator
+                    .update(sequence, Kind::PutAccessKey(v1::PutAccessKey { key: Some(key), replace: false }))
+                    .await
+            ),
             None
         );
         let channel = fixture.channel(&pair).await;

@@ -163,7 +163,10 @@ async fn user_key_acts_as_its_user_until_removed() {
         public_key: key_pair.public().as_bytes().to_vec(),
         ..Default::default()
     };
-    assert_eq!(code(&operator.update(3, Kind::PutAccessKey(v1::PutAccessKey { key: Some(key) })).await), None);
+    assert_eq!(
+        code(&operator.update(3, Kind::PutAccessKey(v1::PutAccessKey { key: Some(key), replace: false })).await),
+        None
+    );
 
     let mut ann = fixture.handshake(&key_pair, 1001).await;
     let session = ann.open_session().await;
@@ -199,7 +202,10 @@ async fn only_gateways_may_request_hdfs_conventions() {
     let user = || v1::Principal { uid: 1001, gid: 1001, groups: Vec::new(), ..Default::default() };
     let public_key = key_pair.public().as_bytes().to_vec();
     let key = v1::AccessKey { id: "ANNSKEY".to_owned(), principal: Some(user()), public_key, ..Default::default() };
-    assert_eq!(code(&operator.update(2, Kind::PutAccessKey(v1::PutAccessKey { key: Some(key) })).await), None);
+    assert_eq!(
+        code(&operator.update(2, Kind::PutAccessKey(v1::PutAccessKey { key: Some(key), replace: false })).await),
+        None
+    );
     let mut ann = fixture.handshake(&key_pair, 1001).await;
     ann.open_session().await;
 
@@ -230,7 +236,10 @@ async fn only_superuser_may_set_path_checked() {
         public_key: key_pair.public().as_bytes().to_vec(),
         ..Default::default()
     };
-    assert_eq!(code(&operator.update(3, Kind::PutAccessKey(v1::PutAccessKey { key: Some(key) })).await), None);
+    assert_eq!(
+        code(&operator.update(3, Kind::PutAccessKey(v1::PutAccessKey { key: Some(key), replace: false })).await),
+        None
+    );
     let v1::reply::Result::Attributes(directory) = operator.read(super::stat("/private/open")).await else {
         panic!("expected attributes")
     };

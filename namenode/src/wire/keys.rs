@@ -3,8 +3,8 @@
 use namespace::access_key::AccessKeyRow;
 use namespace::bucket::BucketSetting;
 use namespace::command::{
-    Attribute, Command, CreateBucket, DeleteBucket, KeyRename, Publication, Publish, PublishedContent, PutAccessKey,
-    RemoveAccessKey, RenameKey, SetBucketSetting, SoftDeleteKey, SourceObjectRef,
+    Attribute, Command, CreateBucket, DeleteBucket, KeyRename, ObjectOrigin, Publication, Publish, PublishedContent,
+    PutAccessKey, RemoveAccessKey, RenameKey, SetBucketSetting, SoftDeleteKey, SourceObjectRef,
 };
 use namespace::identity::{PublicKey, UidRange, UserKeyPair};
 use namespace::key_listing::{KeyItem, KeyPage};
@@ -20,7 +20,7 @@ use super::{
     MAX_SHORT_LIST, MAX_XATTR, RequestRefusal, block_done, inline_content, inode, invalid_field, layout, ownership,
     place, principal, xattr_name,
 };
-use super::{fit_page, trash, versions};
+use super::{fit_page, s3_rights, trash, versions};
 use crate::datanodes::DatanodeRegistry;
 use crate::settings::NamenodeSettings;
 use crate::wire::attributes::{attributes, opened_parts};
@@ -64,6 +64,7 @@ pub(super) fn publish(wire: v1::Publish, settings: &NamenodeSettings) -> Result<
         attributes,
         condition: wire.condition.map(condition).transpose()?,
         lock: wire.lock.map(TryInto::try_into).transpose()?,
+        origin: wire.origin.map(object_origin),
     };
     Ok(Command::Publish(Publish { publication }))
 }
@@ -94,7 +95,12 @@ pub(super) fn delete_key(wire: v1::DeleteKey, settings: &NamenodeSettings) -> Re
         key: key(wire.key, "DeleteKey.key")?,
         condition: wire.condition.map(condition).transpose()?,
         keep_nanos: trash::nanos(settings.removal.delete_grace),
+        origin: wire.origin.map(object_origin),
     }))
+}
+
+pub(super) const fn object_origin(v1::ObjectOrigin { modified, is_null }: v1::ObjectOrigin) -> ObjectOrigin {
+    ObjectOrigin { modified: Timestamp::from_nanos(modified), is_null }
 }
 
 pub(super) fn rename_key(wire: v1::RenameKey) -> Result<Command, WireError> {
@@ -140,6 +146,7 @@ pub(super) fn set_bucket_setting(wire: v1::SetBucketSetting) -> Result<Command, 
 }
 
 pub(super) fn put_access_key(wire: v1::PutAccessKey) -> Result<Command, WireError> {
+    let replaces = wire.replace.then_some(true);
     let wire = wire.key.ok_or(invalid_field("PutAccessKey.key", "is missing"))?;
     if wire.sealed.len() > MAX_SEALED_SECRET {
         return Err(invalid_field("AccessKey.sealed", "is too long"));
@@ -150,8 +157,11 @@ pub(super) fn put_access_key(wire: v1::PutAccessKey) -> Result<Command, WireErro
     let principal = principal(wire_principal.ok_or(invalid_field("AccessKey.principal", "is missing"))?)?;
     let key_pair = key_pair(&wire.public_key, wire.acts_for)?;
     let expires = (wire.expires != 0).then(|| Timestamp::from_nanos(wire.expires));
-    let row = AccessKeyRow { principal, sealed: wire.sealed, created: Timestamp::EPOCH, user, key_pair, expires };
-    Ok(Command::PutAccessKey(PutAccessKey { id: label(wire.id, "AccessKey.id")?, row }))
+    let policy = Some(s3_rights::document(wire.policy)?).filter(|policy| !policy.is_empty());
+    let suspended = wire.suspended.then_some(true);
+    let plain = AccessKeyRow::new(principal, wire.sealed, Timestamp::EPOCH);
+    let row = AccessKeyRow { user, key_pair, expires, policy, suspended, ..plain };
+    Ok(Command::PutAccessKey(PutAccessKey { id: label(wire.id, "AccessKey.id")?, row, replaces }))
 }
 
 fn key_pair(public: &[u8], acts_for: Vec<v1::UidRange>) -> Result<Option<UserKeyPair>, WireError> {
@@ -245,23 +255,32 @@ fn bucket_setting((setting, value): (BucketSetting, Vec<u8>)) -> v1::BucketSetti
     v1::BucketSetting { kind: kind.into(), value }
 }
 
-pub(crate) fn access_keys(resolved_keys: Vec<(String, ResolvedAccessKey)>, now: Timestamp) -> ReplyResult {
-    let key = |(id, ResolvedAccessKey { row, disabled }): (String, ResolvedAccessKey)| {
-        // Gateways of older versions know no expiry.
-        let disabled = disabled || row.is_expired(now);
-        let expires = row.expires.map_or(0, Timestamp::nanos);
-        let namespace::command::Principal { uid, gid, groups, .. } = row.principal;
-        let principal = Some(v1::Principal { uid, gid, groups, ..Default::default() });
-        let user = row.user.unwrap_or_default();
-        let pair = row.key_pair;
-        let public_key = pair.as_ref().map_or_else(Vec::new, |pair| pair.public.as_bytes().to_vec());
-        let ranges = pair.into_iter().flat_map(|pair| pair.acts_for);
-        let acts_for = ranges.map(|UidRange { first, last }| v1::UidRange { first, last }).collect();
-        let created = row.created.nanos();
-        v1::AccessKey { id, principal, sealed: row.sealed, created, user, disabled, public_key, acts_for, expires }
-    };
-    // Clients continue until a page is empty.
-    let (keys, _) = fit_page(resolved_keys.into_iter().map(key));
+pub(crate) fn access_key((id, resolved): (String, ResolvedAccessKey), now: Timestamp) -> v1::AccessKey {
+    let ResolvedAccessKey { row, disabled } = resolved;
+    // Gateways of older versions know no expiry.
+    let disabled = disabled || row.is_expired(now);
+    let namespace::command::Principal { uid, gid, groups, .. } = row.principal;
+    let public_key = row.key_pair.as_ref().map_or_else(Vec::new, |pair| pair.public.as_bytes().to_vec());
+    let ranges = row.key_pair.into_iter().flat_map(|pair| pair.acts_for);
+    v1::AccessKey {
+        id,
+        principal: Some(v1::Principal { uid, gid, groups, ..Default::default() }),
+        sealed: row.sealed,
+        created: row.created.nanos(),
+        user: row.user.unwrap_or_default(),
+        disabled,
+        public_key,
+        acts_for: ranges.map(|UidRange { first, last }| v1::UidRange { first, last }).collect(),
+        expires: row.expires.map_or(0, Timestamp::nanos),
+        policy: row.policy.unwrap_or_default(),
+        suspended: row.suspended == Some(true),
+        rights: None,
+    }
+}
+
+/// Converts a page of keys. Clients continue until a page is empty.
+pub(crate) fn access_keys(keys: Vec<v1::AccessKey>) -> ReplyResult {
+    let (keys, _) = fit_page(keys);
     ReplyResult::AccessKeys(v1::AccessKeys { keys })
 }
 
@@ -310,7 +329,7 @@ mod tests {
         let valid_rename = v1::RenameKey::default();
         assert!(rename_key(long_target).is_err() && rename_key(valid_rename.clone()).is_ok());
         assert!(rename_key(v1::RenameKey { to_condition: Some(empty_condition), ..valid_rename }).is_err());
-        assert!(put_access_key(v1::PutAccessKey { key: Some(v1::AccessKey::default()) }).is_err());
+        assert!(put_access_key(v1::PutAccessKey { key: Some(v1::AccessKey::default()), replace: false }).is_err());
         let range = v1::UidRange { first: 0, last: 9 };
         for (length, ranges, is_valid) in
             [(0, 0, true), (32, 0, true), (32, 9, true), (31, 0, false), (0, 1, false), (32, MAX_SHORT_LIST + 1, false)]

@@ -76,6 +76,7 @@ pub(super) fn complete(wire: v1::CompleteUpload, settings: &NamenodeSettings) ->
         part_list: wire.part_list,
         lock: wire.lock.map(TryInto::try_into).transpose()?,
         class: None,
+        origin: wire.origin.map(super::keys::object_origin),
     };
     Ok(Command::CompleteUpload(CompleteUpload { completion }))
 }

@@ -11,9 +11,7 @@ use types::Timestamp;
 use super::fields::label;
 use types::limits::MAX_USER_GROUPS;
 
-use super::{fit_page, invalid_field, principal};
-
-type ReplyResult = v1::reply::Result;
+use super::{fit_page, invalid_field, principal, s3_rights};
 
 pub(super) fn change(wire: v1::ChangeUser) -> Result<Command, WireError> {
     use v1::change_user::Order;
@@ -40,14 +38,25 @@ pub(crate) fn import_accounts(
     users: Vec<v1::User>,
     groups: Vec<v1::Group>,
     revocations: &[Vec<u8>],
+    policies: Vec<v1::NamedPolicy>,
 ) -> Result<ImportAccounts, WireError> {
-    if users.len().max(groups.len()).max(revocations.len()) > MAX_IMPORTED {
-        return Err(invalid_field("ImportAccountsRequest", "has more than 256 users, groups or revocations"));
+    if users.len().max(groups.len()).max(revocations.len()).max(policies.len()) > MAX_IMPORTED {
+        return Err(invalid_field("ImportAccountsRequest", "has more than 256 items in a list"));
     }
+    let policies: Vec<_> = policies.into_iter().map(s3_rights::policy).collect::<Result<_, _>>()?;
+    let with_rights = groups.iter().filter_map(|group| Some((group.gid, group.rights.clone()?)));
+    let group_rights: Vec<_> =
+        with_rights.map(|(gid, rights)| Ok((gid, s3_rights::rights(rights)?))).collect::<Result<_, WireError>>()?;
     let users = users.into_iter().map(user).collect::<Result<_, _>>()?;
     let groups = groups.into_iter().map(group).collect::<Result<_, _>>()?;
     let revocations: Vec<_> = revocations.iter().map(|bytes| revocation(bytes)).collect::<Result<_, _>>()?;
-    Ok(ImportAccounts { users, groups, revocations: Some(revocations).filter(|list| !list.is_empty()) })
+    Ok(ImportAccounts {
+        users,
+        groups,
+        revocations: Some(revocations).filter(|list| !list.is_empty()),
+        policies: Some(policies).filter(|list| !list.is_empty()),
+        group_rights: Some(group_rights).filter(|list| !list.is_empty()),
+    })
 }
 
 pub(crate) fn revocation(bytes: &[u8]) -> Result<Revocation, WireError> {
@@ -60,6 +69,7 @@ fn user(wire: v1::User) -> Result<(String, UserRow), WireError> {
     // A departed user is reported as disabled, but must return with its entry in the directory.
     row.disabled = wire.disabled && !wire.departed;
     row.departed = wire.departed.then_some(Timestamp::EPOCH);
+    row.rights = wire.rights.map(s3_rights::rights).transpose()?;
     row.source = wire.source.map(source).transpose()?;
     row.set_subjects(wire.subjects.into_iter().map(subject).collect::<Result<_, _>>()?);
     if !wire.history.is_empty() {
@@ -86,32 +96,28 @@ fn subject(wire: v1::Subject) -> Result<Subject, WireError> {
 }
 
 /// Converts a page of users. Clients continue until a page is empty.
-pub(crate) fn users(rows: Vec<(String, UserRow)>, with_history: bool) -> ReplyResult {
+pub(crate) fn users(rows: Vec<(String, UserRow)>, with_history: bool) -> v1::Users {
     let convert = |(name, row): (String, UserRow)| {
         let history = if with_history { row.history() } else { Vec::new() };
         v1::User { history, ..wire_user((name, row)) }
     };
     let (users, _) = fit_page(rows.into_iter().map(convert));
-    ReplyResult::Users(v1::Users { users, ..v1::Users::default() })
+    v1::Users { users, ..v1::Users::default() }
 }
 
-/// Converts a page of groups, whose size is bounded.
-pub(crate) fn groups(rows: Vec<(String, GroupRow)>, with_history: bool) -> ReplyResult {
+/// Converts a page of groups, without their rights.
+pub(crate) fn groups(rows: Vec<(String, GroupRow)>, with_history: bool) -> v1::Users {
     let convert = |(name, row): (String, GroupRow)| {
         let history = if with_history { row.history() } else { Vec::new() };
         v1::Group { history, ..wire_group((name, row)) }
     };
-    ReplyResult::Users(v1::Users { groups: rows.into_iter().map(convert).collect(), ..v1::Users::default() })
+    v1::Users { groups: rows.into_iter().map(convert).collect(), ..v1::Users::default() }
 }
 
 /// Converts all of these users and groups. The caller has bounded their number.
-pub(crate) fn accounts(users: Vec<(String, UserRow)>, groups: Vec<(String, GroupRow)>) -> ReplyResult {
+pub(crate) fn accounts(users: Vec<(String, UserRow)>, groups: Vec<(String, GroupRow)>) -> v1::Users {
     let users = users.into_iter().map(wire_user).collect();
-    ReplyResult::Users(v1::Users {
-        users,
-        groups: groups.into_iter().map(wire_group).collect(),
-        ..v1::Users::default()
-    })
+    v1::Users { users, groups: groups.into_iter().map(wire_group).collect(), ..v1::Users::default() }
 }
 
 pub(crate) fn wire_user((name, row): (String, UserRow)) -> v1::User {
@@ -126,6 +132,7 @@ pub(crate) fn wire_user((name, row): (String, UserRow)) -> v1::User {
         departed: row.departed.is_some(),
         former_names: row.former_names.unwrap_or_default(),
         history: Vec::new(),
+        rights: row.rights.map(s3_rights::wire_rights),
     }
 }
 
@@ -136,6 +143,7 @@ pub(crate) fn wire_group((name, row): (String, GroupRow)) -> v1::Group {
         source: row.source.map(wire_source),
         claim: row.claim.unwrap_or_default(),
         history: Vec::new(),
+        rights: None,
     }
 }
 
@@ -164,20 +172,28 @@ mod tests {
     fn invalid_imports_are_refused() {
         let valid =
             v1::User { name: "ann".to_owned(), principal: Some(v1::Principal::default()), ..Default::default() };
-        assert!(import_accounts(vec![valid.clone(); MAX_IMPORTED], Vec::new(), &[]).is_ok());
-        assert!(import_accounts(vec![valid.clone(); MAX_IMPORTED + 1], Vec::new(), &[]).is_err());
-        assert!(import_accounts(vec![v1::User { principal: None, ..valid.clone() }], Vec::new(), &[]).is_err());
+        assert!(import_accounts(vec![valid.clone(); MAX_IMPORTED], Vec::new(), &[], Vec::new()).is_ok());
+        assert!(import_accounts(vec![valid.clone(); MAX_IMPORTED + 1], Vec::new(), &[], Vec::new()).is_err());
         assert!(
-            import_accounts(vec![v1::User { name: "a".repeat(1 << 16), ..valid.clone() }], Vec::new(), &[]).is_err()
+            import_accounts(vec![v1::User { principal: None, ..valid.clone() }], Vec::new(), &[], Vec::new()).is_err()
+        );
+        assert!(
+            import_accounts(vec![v1::User { name: "a".repeat(1 << 16), ..valid.clone() }], Vec::new(), &[], Vec::new())
+                .is_err()
         );
         for rubbish in [vec![1], vec![1, 0x9f], vec![0xff; 9], vec![1; 1 << 16]] {
             let user = v1::User { history: rubbish.clone(), ..valid.clone() };
-            assert!(import_accounts(vec![user], Vec::new(), &[]).is_err());
+            assert!(import_accounts(vec![user], Vec::new(), &[], Vec::new()).is_err());
             assert!(
-                import_accounts(Vec::new(), vec![v1::Group { history: rubbish.clone(), ..Default::default() }], &[])
-                    .is_err()
+                import_accounts(
+                    Vec::new(),
+                    vec![v1::Group { history: rubbish.clone(), ..Default::default() }],
+                    &[],
+                    Vec::new()
+                )
+                .is_err()
             );
-            assert!(import_accounts(Vec::new(), Vec::new(), &[rubbish]).is_err());
+            assert!(import_accounts(Vec::new(), Vec::new(), &[rubbish], Vec::new()).is_err());
         }
     }
 

@@ -15,6 +15,7 @@ use crate::model::key;
 use crate::model::named_key::{KeyVersionRow, NamedKeyRow};
 use crate::model::notification::{SelectionRow, SubscriptionRow, TargetRow};
 use crate::model::rewind::RedatingRow;
+use crate::model::s3_rights::{NamedPolicyRow, S3Rights};
 use crate::model::sign_on::{AccountCounters, GroupRow, LoginRow, RevocationRow};
 use crate::model::stripe::StripeRow;
 use crate::model::transfer::{TouchedRow, TransferRow};
@@ -146,7 +147,9 @@ pub fn rewrite_row(key: &[u8], value: &[u8]) -> Result<Vec<u8>, ViewError> {
         Some(b'5') if key.starts_with(b"5s") || key.starts_with(b"5t") => rewrite::<Revocation>,
         Some(b'5') if key.starts_with(b"5e") => rewrite::<u32>,
         Some(b'5') if key.starts_with(b"5m") => rewrite::<MarkPage>,
-        Some(b'4' | b'5') if !key.starts_with(b"5v") && !key.starts_with(b"5p") => rewrite::<String>,
+        Some(b'5') if key.starts_with(b"5o") => rewrite::<NamedPolicyRow>,
+        Some(b'5') if key.starts_with(b"5b") => rewrite::<S3Rights>,
+        Some(b'4' | b'5') if ![b"5a", b"5p", b"5v"].iter().any(|mark| key.starts_with(*mark)) => rewrite::<String>,
         Some(b'6') if key.starts_with(b"6k") => rewrite::<LoginRow>,
         Some(b'6') if key.starts_with(b"6n") => rewrite::<u32>,
         Some(b'7') => {

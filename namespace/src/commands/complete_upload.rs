@@ -6,7 +6,7 @@ use crate::commands::operation::{Operation, level_3_if};
 use crate::model::limits::{MAX_FILE, MAX_OBJECT_EXTENTS, MAX_PARTS};
 use crate::model::{
     AuditSubject, AuditedOperation, BlockRequirements, BlockRow, Completion, Error, ExtentRow, FileData, FileLayout,
-    InodeRow, ObjectVersion, Outcome, PartName, PartRow, Reply, Rows, UploadRow, codec, key,
+    InodeRow, ObjectOrigin, ObjectVersion, Outcome, PartName, PartRow, Reply, Rows, UploadRow, codec, key,
 };
 use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::transaction::Transaction;
@@ -24,7 +24,10 @@ pub struct CompleteUpload {
 
 impl Operation for CompleteUpload {
     fn since_fields(&self) -> ClusterLevel {
-        let Completion { lock, class, layout, .. } = &self.completion;
+        let Completion { lock, class, layout, origin, .. } = &self.completion;
+        if origin.is_some() {
+            return ObjectOrigin::SINCE;
+        }
         level_3_if(lock.is_some() || class.or(layout.class).is_some())
     }
 
@@ -73,7 +76,7 @@ impl Operation for CompleteUpload {
         let Completion { etag, properties, attributes, part_list, .. } = completion;
         bucket::describe(txn, &mut row, Some(etag), properties, attributes, || key.show())?;
         upload::put_part_list(txn, &mut row, part_list, &key)?;
-        let version = changes::put(txn, &bucket, &key, &mut row, completion.lock)?;
+        let version = changes::put(txn, &bucket, &key, &mut row, completion.lock, completion.origin)?;
         required_keys::check(&txn.rows, required_keys::of_file(&txn.rows, row.inode)?, row.encryption_key())?;
         if let Some((replaced, class)) = class_change {
             classes::change_object(txn, row.inode, replaced, class)?;

@@ -5,7 +5,7 @@ use crate::model::{
     AuditSubject, AuditedOperation, BucketLayout, BucketRow, DirectoryRow, Error, InodeBody, Outcome, OwnerAndMode,
     PathRef, Reply, Right, Rows, key, path,
 };
-use crate::rules::bucket::{self, MAX_BUCKET, MIN_BUCKET};
+use crate::rules::bucket;
 use crate::rules::feeds::subscriptions;
 use crate::rules::transaction::Transaction;
 use crate::rules::{resolve, tree};
@@ -55,15 +55,7 @@ impl Operation for CreateBucket {
     }
 }
 
-/// Checks a name against the S3 naming rules for new buckets.
 fn check_name(name: &str) -> Result<(), Error> {
-    let bytes = name.as_bytes();
-    let is_alphanumeric = |byte: &u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
-    let is_valid = (MIN_BUCKET..=MAX_BUCKET).contains(&bytes.len())
-        && bytes.iter().all(|byte| is_alphanumeric(byte) || matches!(byte, b'-' | b'.'))
-        && bytes.first().is_some_and(is_alphanumeric)
-        && bytes.last().is_some_and(is_alphanumeric)
-        && !name.contains("..")
-        && name.parse::<std::net::Ipv4Addr>().is_err();
-    if is_valid { Ok(()) } else { Err(Error::BadBucketName { bucket: name.chars().take(MAX_BUCKET).collect() }) }
+    let refusal = |_| Error::BadBucketName { bucket: name.chars().take(types::names::MAX_BUCKET).collect() };
+    types::names::check_bucket(name).map_err(refusal)
 }

@@ -3,7 +3,7 @@ use std::time::Duration;
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditSubject, AuditedOperation, ObjectCondition, Outcome, Reply};
+use crate::model::{AuditSubject, AuditedOperation, ObjectCondition, ObjectOrigin, Outcome, Reply};
 use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::transaction::Transaction;
 use crate::rules::versions::changes;
@@ -27,7 +27,7 @@ impl Operation for DeleteKey {
     }
 
     fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
-        delete(txn, &self.bucket, &self.key, self.condition.as_ref(), Duration::ZERO)
+        delete(txn, &self.bucket, &self.key, self.condition.as_ref(), Duration::ZERO, None)
     }
 }
 
@@ -38,11 +38,12 @@ pub(super) fn delete(
     key: &[u8],
     condition: Option<&ObjectCondition>,
     retention: Duration,
+    origin: Option<ObjectOrigin>,
 ) -> Outcome<Reply> {
     let bucket = bucket::open(&txn.rows, txn.caller, name)?;
     let key = ObjectKey::parse(name, key)?;
     let current_object = bucket::lookup(&txn.rows, txn.caller, &bucket, &key)?;
     bucket::check(condition, current_object.as_ref().map(|(_, row)| row), &key)?;
-    let marker = changes::delete_current(txn, &bucket, &key, current_object, retention)?;
+    let marker = changes::delete_current(txn, &bucket, &key, current_object, retention, origin)?;
     Ok(marker.map_or(Reply::Done, |version| Reply::Version { version }))
 }

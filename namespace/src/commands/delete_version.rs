@@ -47,7 +47,7 @@ impl Operation for DeleteVersion {
         let Some(found) = found else { return Ok(Reply::Done) };
         let version = found.version;
         if key.is_directory || changes::versioning_of(txn, &bucket)?.is_none() {
-            changes::delete_current(txn, &bucket, &key, found.file, Duration::from_nanos(self.keep_nanos))?;
+            changes::delete_current(txn, &bucket, &key, found.file, Duration::from_nanos(self.keep_nanos), None)?;
         } else {
             if txn.level() >= PURGE_CHECK_SINCE {
                 versions::check_purge(&txn.rows, txn.caller, &found, &bucket, &key)?;

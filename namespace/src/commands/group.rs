@@ -5,9 +5,9 @@ use crate::model::account_history::Revocation;
 use crate::model::sign_on::{GroupEdit, GroupRow};
 use crate::model::{AuditedOperation, Error, Outcome, Reply, Rows, UserRow, key};
 use crate::rules::transaction::Transaction;
-use crate::rules::{account_ids, account_imports, group_statements, groups, revocations, users};
+use crate::rules::{account_ids, account_imports, group_statements, groups, revocations, s3_rights, users};
 
-/// Adds, renames or removes a group. Issued by the leader for an operator.
+/// Adds, changes or removes a group. Issued by the leader for an operator.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Group {
     #[n(0)]
@@ -57,9 +57,16 @@ impl Operation for Group {
                     users::store(txn, member, &row)?;
                 }
             }
+            GroupEdit::SetPolicies { policies } => {
+                let gid = name.parse().or_else(|_| self.require(txn).map(|row| row.gid))?;
+                let stored = txn.rows.row(&key::group_rights(gid))?;
+                let rights = s3_rights::edited(txn, stored.as_ref(), Some(policies), None)?;
+                s3_rights::store_for_group(txn, gid, rights.as_ref())?;
+            }
             GroupEdit::Remove => {
                 let row = self.require(txn)?;
                 groups::remove(txn, name, &row)?;
+                s3_rights::store_for_group(txn, row.gid, None)?;
                 let removal =
                     Revocation::Group { gid: row.gid, selector: row.selector(name).to_owned(), removed: txn.now };
                 txn.put(revocations::key_of(&removal), &removal);

@@ -6,8 +6,8 @@ use crate::model::feed::{COMPLETE_EVENTS, ObjectChange};
 use crate::model::limits::MAX_INLINE;
 use crate::model::{
     AuditSubject, AuditedOperation, BucketRow, EntryRef, Error, FileData, FileLayout, InlineContent, InodeBody,
-    InodeRow, ObjectVersion, Outcome, OwnerAndMode, Publication, PublishedContent, Reply, Rows, SourceObjectRef,
-    StreamSection, key,
+    InodeRow, ObjectOrigin, ObjectVersion, Outcome, OwnerAndMode, Publication, PublishedContent, Reply, Rows,
+    SourceObjectRef, StreamSection, key,
 };
 use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::transaction::Transaction;
@@ -26,6 +26,9 @@ pub struct Publish {
 
 impl Operation for Publish {
     fn since_fields(&self) -> ClusterLevel {
+        if self.publication.origin.is_some() {
+            return ObjectOrigin::SINCE;
+        }
         let has_new_fields = match &self.publication.content {
             PublishedContent::Inline { layout, .. } => layout.class.is_some(),
             PublishedContent::Copied { layout, source, class, .. } => {
@@ -41,7 +44,7 @@ impl Operation for Publish {
     }
 
     fn apply(&self, txn: &mut Transaction<'_>) -> Outcome<Reply> {
-        let Publication { bucket: name, key, content, etag, properties, attributes, condition, lock } =
+        let Publication { bucket: name, key, content, etag, properties, attributes, condition, lock, origin } =
             &self.publication;
         let bucket = bucket::open(&txn.rows, txn.caller, name)?;
         let key = ObjectKey::parse(name, key)?;
@@ -87,7 +90,7 @@ impl Operation for Publish {
             return Err(Error::IsDirectory { place: key.show() }.into());
         }
         bucket::describe(txn, &mut row, etag.as_deref(), properties, attributes, || key.show())?;
-        let version = changes::put(txn, &bucket, &key, &mut row, *lock)?;
+        let version = changes::put(txn, &bucket, &key, &mut row, *lock, *origin)?;
         if let Some((replaced, class)) = class_change {
             classes::change_object(txn, row.inode, replaced, class)?;
         }

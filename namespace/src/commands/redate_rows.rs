@@ -11,6 +11,7 @@ use crate::model::key::KeyRange;
 use crate::model::limits::{MAX_EXPIRED_LOGINS, MAX_LOGIN_LIFETIME};
 use crate::model::notification::SubscriptionRow;
 use crate::model::rewind::RedatingRow;
+use crate::model::s3_rights::{NamedPolicyRow, S3Rights};
 use crate::model::sign_on::{GroupRow, LoginRow, RevocationRow};
 use crate::model::{
     AuditedOperation, BlockRow, DelegationRow, DeletedReplica, Outcome, Reply, Rows, SnapshotSettings, TrashRow,
@@ -31,7 +32,7 @@ pub struct RedateRows {
 
 /// The kinds of rows, in the order of the sweep. [`RedatingRow::phase`] is an index into this list. Logins precede users, because
 /// a login with a future epoch would seem to belong to a redated namesake.
-const PHASES: [RowKind; 11] = [
+const PHASES: [RowKind; 13] = [
     RowKind::Login,
     RowKind::User,
     RowKind::Delegation,
@@ -43,6 +44,8 @@ const PHASES: [RowKind; 11] = [
     RowKind::Revocation,
     RowKind::Group,
     RowKind::RemovedGroup,
+    RowKind::GroupRights,
+    RowKind::NamedPolicy,
 ];
 
 #[derive(Debug, Clone, Copy)]
@@ -58,6 +61,8 @@ enum RowKind {
     Revocation,
     Group,
     RemovedGroup,
+    GroupRights,
+    NamedPolicy,
 }
 
 impl RowKind {
@@ -74,6 +79,8 @@ impl RowKind {
             Self::Revocation => key::revocations(),
             Self::Group => key::groups(),
             Self::RemovedGroup => key::removed_groups(),
+            Self::GroupRights => key::all_group_rights(),
+            Self::NamedPolicy => key::named_policies(),
         }
     }
 }
@@ -128,6 +135,9 @@ impl RedateRows {
                     statement.issued = statement.issued.min(now);
                     statement.confirmed = statement.confirmed.min(Some(now));
                 }
+                if let Some(rights) = &mut user.rights {
+                    rights.changed = rights.changed.min(now);
+                }
                 if let Some(times) = &mut user.times {
                     [&mut times.profile, &mut times.disabled, &mut times.groups]
                         .into_iter()
@@ -144,6 +154,8 @@ impl RedateRows {
                     *removed = now.min(*removed);
                 }
             }),
+            RowKind::GroupRights => edit(txn, row, |row: &mut S3Rights| row.changed = row.changed.min(now)),
+            RowKind::NamedPolicy => edit(txn, row, |row: &mut NamedPolicyRow| row.changed = row.changed.min(now)),
             RowKind::Delegation => edit(txn, row, |row: &mut DelegationRow| row.granted = row.granted.min(now)),
             RowKind::Subscription => edit(txn, row, |row: &mut SubscriptionRow| {
                 row.claim = row.claim.map(|(session, renewed)| (session, renewed.min(now)));

@@ -62,6 +62,9 @@ impl Operation for SignIn {
         }
         users::store(txn, &name, &row)?;
         if let Some(terms) = &self.login {
+            if row.is_s3_only() {
+                return Err(Error::S3OnlyUser { name }.into());
+            }
             logins::grant(txn, terms, &name, &row, &self.subject)?;
         }
         Ok(Reply::Done)

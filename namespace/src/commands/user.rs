@@ -5,9 +5,9 @@ use crate::commands::operation::Operation;
 use crate::commands::remove_access_key::RemoveAccessKey;
 use crate::model::limits::MAX_USER_KEYS;
 use crate::model::sign_on::{AccountSource, DirectoryEntry, LIFECYCLE_SINCE};
-use crate::model::{AuditedOperation, Error, Outcome, Reply, Rows, UserEdit, UserRow, key};
+use crate::model::{AuditedOperation, Error, Outcome, Principal, Reply, Rows, UserEdit, UserRow, key};
 use crate::rules::transaction::Transaction;
-use crate::rules::{group_statements, revocations, user_names, user_renames, users};
+use crate::rules::{account_ids, group_statements, revocations, s3_rights, user_names, user_renames, users};
 
 /// Adds, changes, renames, signs out or removes a user. Requires the superuser.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -23,7 +23,11 @@ impl Operation for User {
         match self.order {
             UserEdit::Add { .. } | UserEdit::Change { .. } | UserEdit::Remove { .. } => ClusterLevel::FIRST,
             UserEdit::SignOut | UserEdit::Trust { .. } | UserEdit::Distrust { .. } => ClusterLevel::SIGN_ON,
-            UserEdit::Rename { .. } | UserEdit::Release | UserEdit::Adopt { .. } => LIFECYCLE_SINCE,
+            UserEdit::Rename { .. }
+            | UserEdit::Release
+            | UserEdit::Adopt { .. }
+            | UserEdit::SetRights { .. }
+            | UserEdit::Allocate { .. } => LIFECYCLE_SINCE,
         }
     }
 
@@ -41,6 +45,8 @@ impl Operation for User {
             UserEdit::Release => "ReleaseUserName",
             // The operator's request is audited separately.
             UserEdit::Adopt { .. } => return AuditedOperation::internal("AdoptUser"),
+            UserEdit::SetRights { .. } => return AuditedOperation::internal("SetUserRights"),
+            UserEdit::Allocate { .. } => return AuditedOperation::internal("AllocateUser"),
         };
         AuditedOperation::change(operation).on(self.name.clone())
     }
@@ -50,11 +56,16 @@ impl Operation for User {
         txn.caller.check_superuser(|| format!("user {name}"))?;
         user_names::check(name, txn.level())?;
         match &self.order {
-            UserEdit::Add { principal } => {
-                if txn.rows.row::<UserRow>(&key::user(name))?.is_some() {
-                    return Err(Error::Exists { place: format!("user {name}") }.into());
-                }
-                users::store(txn, name, &UserRow::new(principal.clone(), txn.now))?;
+            UserEdit::Add { principal } => add(txn, name, principal.clone())?,
+            UserEdit::Allocate { first_id } => {
+                let id = account_ids::allocate(txn, *first_id)?;
+                add(txn, name, Principal { uid: id, gid: id, groups: Vec::new(), path_check: None, verbatim: None })?;
+            }
+            UserEdit::SetRights { policies, s3_only } => {
+                let mut row = users::require(&txn.rows, name)?;
+                let rights = s3_rights::edited(txn, row.rights.as_ref(), policies.as_deref(), *s3_only)?;
+                row.set_rights(rights, txn.now);
+                users::store(txn, name, &row)?;
             }
             UserEdit::Change { uid, gid, groups, disabled } => {
                 let mut row = users::require(&txn.rows, name)?;
@@ -121,6 +132,13 @@ impl Operation for User {
         }
         Ok(Reply::Done)
     }
+}
+
+fn add(txn: &mut Transaction<'_>, name: &str, principal: Principal) -> Outcome<()> {
+    if txn.rows.row::<UserRow>(&key::user(name))?.is_some() {
+        return Err(Error::Exists { place: format!("user {name}") }.into());
+    }
+    users::store(txn, name, &UserRow::new(principal, txn.now))
 }
 
 /// Makes a user follow the directory. It has no groups until the directory lists some, because no token will withdraw the old ones.

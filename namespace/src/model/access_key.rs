@@ -28,9 +28,20 @@ pub struct AccessKeyRow {
     /// The time from which the key and its key pair are refused. From level 5 on.
     #[n(5)]
     pub expires: Option<Timestamp>,
+    /// The policy that limits the key to some S3 requests. Such a key has no key pair. This and the next field need level 5.
+    #[n(6)]
+    pub policy: Option<String>,
+    /// `Some(true)` if an operator has disabled the key.
+    #[n(7)]
+    pub suspended: Option<bool>,
 }
 
 impl AccessKeyRow {
+    /// Creates the row of a key for a fixed principal, without any option.
+    pub const fn new(principal: Principal, sealed: Vec<u8>, created: Timestamp) -> Self {
+        Self { principal, sealed, created, user: None, key_pair: None, expires: None, policy: None, suspended: None }
+    }
+
     pub fn is_expired(&self, now: Timestamp) -> bool {
         self.expires.is_some_and(|expires| expires <= now)
     }

@@ -73,6 +73,9 @@
 //! | `5` `c` claim | the name of the group that this value in a token selects |
 //! | `5` `e` entry | the id that the cluster has chosen for an entry of the directory |
 //! | `5` `p` id | nothing: an id that a `5` `e` row has |
+//! | `5` `o` name | [`NamedPolicyRow`](crate::model::s3_rights::NamedPolicyRow) |
+//! | `5` `b` gid | [`S3Rights`](crate::model::s3_rights::S3Rights) of a group |
+//! | `5` `a` policy 0 kind id | nothing: the policy is attached to the user (`u`) or group (`g`) |
 //! | `5` `m` page | a bitmap of the ids that rows have referred to (module `id_marks`) |
 //! | `6` `k` public key | [`LoginRow`](crate::model::sign_on::LoginRow) |
 //! | `6` `e` expiry public key | nothing: a login, indexed by expiry time |

@@ -147,3 +147,10 @@ pub(crate) const MAX_TRANSFERS: u32 = if cfg!(test) { 3 } else { 64 };
 pub(crate) const MAX_REPORTED_PATHS: usize = if cfg!(test) { 3 } else { 512 };
 /// The maximum number of events that one query examines.
 pub(crate) const MAX_EXAMINED_EVENTS: usize = if cfg!(test) { 5 } else { 10_000 };
+
+/// The maximum number of named policies.
+pub(crate) const MAX_NAMED_POLICIES: u32 = if cfg!(test) { 4 } else { 100_000 };
+/// The maximum length of a named policy, or of the policy of a key, in bytes.
+pub const MAX_POLICY_DOCUMENT: usize = 20 << 10;
+/// The maximum total length of the policies of a user and its groups, which one reply carries, in bytes.
+pub(crate) const MAX_EFFECTIVE_POLICIES: usize = if cfg!(test) { 100 } else { 1 << 20 };

@@ -3,7 +3,7 @@
 use minicbor::{Decode, Encode};
 use types::storage_class::ClassId;
 use types::versioning::ObjectLock;
-use types::{InodeId, SnapshotId};
+use types::{ClusterLevel, InodeId, SnapshotId, Timestamp};
 
 use crate::model::arguments::{BlockDone, FileLayout, OwnerAndMode};
 use crate::model::bucket::ObjectCondition;
@@ -52,6 +52,23 @@ pub struct Publication {
     /// The object lock to set. Needs level 3.
     #[n(7)]
     pub lock: Option<ObjectLock>,
+    #[n(8)]
+    pub origin: Option<ObjectOrigin>,
+}
+
+/// What a version or a delete marker was in the store that it is copied from. Requires the owner of the bucket.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub struct ObjectOrigin {
+    /// The time of the object, which is also that at which its predecessor became noncurrent.
+    #[n(0)]
+    pub modified: Timestamp,
+    /// Whether it is the null version. This takes the place of the bucket's state: enabled or suspended.
+    #[n(1)]
+    pub is_null: bool,
+}
+
+impl ObjectOrigin {
+    pub(crate) const SINCE: ClusterLevel = ClusterLevel::new(5);
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]

@@ -100,6 +100,12 @@ pub enum GroupEdit {
     },
     #[n(3)]
     Remove,
+    /// Replaces the attached policies. The name may be a gid, because they outlive a group that leaves the directory.
+    #[n(4)]
+    SetPolicies {
+        #[n(0)]
+        policies: Vec<String>,
+    },
 }
 
 /// The entry of the directory that a user follows. From level 5 on.
@@ -150,6 +156,9 @@ pub(crate) struct AccountCounters {
     #[n(5)]
     #[cbor(with = "minicbor::bytes")]
     pub(crate) marked_until: Option<Vec<u8>>,
+    /// The number of named policies. From level 5 on.
+    #[n(6)]
+    pub(crate) policies: Option<u32>,
 }
 
 /// A revocation of a subject that has left its user. From level 5 on.

@@ -9,6 +9,7 @@ use types::{ByteSize, ClusterLevel, InodeId, Timestamp};
 use crate::model::arguments::{BlockDone, FileLayout, OwnerAndMode};
 use crate::model::block::BlockRequirements;
 use crate::model::bucket::ObjectCondition;
+use crate::model::publication::ObjectOrigin;
 use crate::model::publication::{Attribute, SourceObjectRef};
 use crate::model::spread::SpreadRule;
 
@@ -110,6 +111,8 @@ pub struct Completion {
     /// Replaces the class of the upload and of the layout, also in shared blocks. Needs level 3.
     #[n(10)]
     pub class: Option<ClassId>,
+    #[n(11)]
+    pub origin: Option<ObjectOrigin>,
 }
 
 /// A multipart upload in progress.

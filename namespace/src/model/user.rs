@@ -5,6 +5,7 @@ use types::Timestamp;
 
 use crate::model::error::Error;
 use crate::model::principal::Principal;
+use crate::model::s3_rights::S3Rights;
 use crate::model::sign_on::{AccountSource, DirectoryEntry, GroupStatement, LoginRow, Subject};
 
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -40,6 +41,8 @@ pub struct UserRow {
     pub former_names: Option<Vec<String>>,
     #[n(10)]
     pub times: Option<UserTimes>,
+    #[n(11)]
+    pub rights: Option<S3Rights>,
 }
 
 /// The times by which an import decides whether its copy of a user is the newer one. Zero stands for a time before level 5.
@@ -76,6 +79,7 @@ impl UserRow {
             entry: None,
             former_names: None,
             times: None,
+            rights: None,
         }
     }
 
@@ -118,6 +122,16 @@ impl UserRow {
         self.disabled || self.departed.is_some()
     }
 
+    /// Returns whether only S3 gateways may act for the user.
+    pub fn is_s3_only(&self) -> bool {
+        self.rights.as_ref().is_some_and(|rights| rights.s3_only)
+    }
+
+    /// Returns whether the user may send requests to the namenodes, with its own key or through a mount or gateway.
+    pub fn has_file_access(&self) -> bool {
+        !self.is_disabled() && !self.is_s3_only()
+    }
+
     /// Returns a value that changes at each sign-out. Logins and temporary credentials are valid for one epoch.
     pub fn epoch(&self) -> Timestamp {
         self.not_before.unwrap_or(self.created)
@@ -134,6 +148,15 @@ impl UserRow {
     /// Begins a new epoch, even if the clock has not advanced.
     pub(crate) fn sign_out(&mut self, now: Timestamp) {
         self.not_before = Some(now.max(Timestamp::from_nanos(self.epoch().nanos().saturating_add(1))));
+    }
+
+    /// Replaces the rights. A user that becomes limited to S3 is signed out, which ends its logins and delegation tokens.
+    pub(crate) fn set_rights(&mut self, rights: Option<S3Rights>, now: Timestamp) {
+        let was_s3_only = self.is_s3_only();
+        self.rights = rights;
+        if self.is_s3_only() && !was_s3_only {
+            self.sign_out(now);
+        }
     }
 
     /// Fails unless a subject that was authenticated at this time may sign in as the user.
@@ -203,5 +226,19 @@ pub enum UserEdit {
     Adopt {
         #[n(0)]
         entry: DirectoryEntry,
+    },
+    /// Changes the rights that are set. This and the next operation are issued by the leader for an operator.
+    #[n(9)]
+    SetRights {
+        #[n(0)]
+        policies: Option<Vec<String>>,
+        #[n(1)]
+        s3_only: Option<bool>,
+    },
+    /// Adds a user whose uid and gid are an unused id of at least `first_id`.
+    #[n(10)]
+    Allocate {
+        #[n(0)]
+        first_id: u32,
     },
 }

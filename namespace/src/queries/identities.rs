@@ -5,7 +5,7 @@ use types::{NodeId, Timestamp};
 use crate::model::identity::{InvitationRow, KeyHolder, NodeKeyRow, PublicKey, UidRange};
 use crate::model::sign_on::LoginRow;
 use crate::model::{Principal, Rows, UserRow, View, ViewError, key};
-use crate::rules::{identities, user_names};
+use crate::rules::{account_ids, identities, user_names};
 
 /// The identity that a public key authenticates.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub enum ResolvedIdentity {
     },
     /// A login, a key or an invitation that has expired, or an invitation that was replaced.
     Expired,
-    /// The key was removed, or its user is disabled or signed out.
+    /// The key was removed, or its user is disabled, signed out or limited to S3.
     Revoked,
     Unknown,
 }
@@ -59,7 +59,7 @@ pub fn identity(view: &dyn View, public_key: &PublicKey, now: Timestamp) -> Resu
 fn resolve_login(view: &dyn View, public_key: &PublicKey, now: Timestamp) -> Result<ResolvedIdentity, ViewError> {
     let Some(login) = view.row::<LoginRow>(&key::login(public_key))? else { return Ok(ResolvedIdentity::Unknown) };
     let user = user_names::holder(view, &login.user)?;
-    Ok(match user.filter(|(_, user)| !user.is_disabled() && user.epoch() == login.epoch) {
+    Ok(match user.filter(|(_, user)| user.has_file_access() && user.epoch() == login.epoch) {
         None => ResolvedIdentity::Revoked,
         Some(_) if login.expires <= now => ResolvedIdentity::Expired,
         Some((name, user)) => {
@@ -76,9 +76,12 @@ fn resolve_user(view: &dyn View, public_key: &PublicKey, now: Timestamp) -> Resu
         return Ok(ResolvedIdentity::Expired);
     }
     let principal = match row.user {
+        None if account_ids::user_with_uid(view, row.principal.uid)?.is_some_and(|(_, user)| user.is_s3_only()) => {
+            return Ok(ResolvedIdentity::Revoked);
+        }
         None => row.principal,
         Some(name) => match view.require::<UserRow>(&key::user(&name))? {
-            row if row.is_disabled() => return Ok(ResolvedIdentity::Revoked),
+            row if !row.has_file_access() => return Ok(ResolvedIdentity::Revoked),
             row => row.principal,
         },
     };

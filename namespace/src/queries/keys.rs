@@ -35,7 +35,7 @@ pub struct OpenedObject {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ResolvedAccessKey {
     pub row: AccessKeyRow,
-    /// Whether the key's user is disabled, in which case the key must be rejected.
+    /// Whether the key or its user is disabled, in which case the key must be rejected.
     pub disabled: bool,
 }
 
@@ -208,7 +208,7 @@ fn resolve_user(view: &dyn View, mut row: AccessKeyRow) -> Result<ResolvedAccess
         Some(name) => Some(view.require(&key::user(name))?),
         None => None,
     };
-    let disabled = user.as_ref().is_some_and(UserRow::is_disabled);
+    let disabled = row.suspended == Some(true) || user.as_ref().is_some_and(UserRow::is_disabled);
     if let Some(user) = user {
         row.principal = user.principal;
     }

@@ -22,6 +22,7 @@ pub(crate) mod notifications;
 mod old_copies;
 mod open_blocks;
 pub(crate) mod replica_index;
+mod s3_rights;
 mod sessions;
 mod snapshots;
 pub(crate) mod subscriptions;
@@ -62,6 +63,7 @@ pub use keys::{
 };
 pub use old_copies::{OldCopyHolder, old_copy_holder, overlapping_snapshots};
 pub use open_blocks::{OpenBlock, OpenBlockCursor};
+pub use s3_rights::{effective_rights, group_rights, has_s3_rights, named_policies};
 pub use sessions::{
     SessionSummary, UnclosedFile, client_of, holder, known_result, lock_holder, open_files, owner_of, recovering,
     recovering_journals, session_summary, sessions, writer,

@@ -1,17 +1,14 @@
 //! Validation of the access keys with which S3 clients sign requests.
 use types::limits::{MAX_SEALED_SECRET, MAX_USER_GROUPS};
+use types::{ClusterLevel, names};
 
-use crate::model::limits::MAX_ACTS_FOR;
+use crate::model::limits::{MAX_ACTS_FOR, MAX_POLICY_DOCUMENT};
 use crate::model::{AccessKeyRow, Error};
 use crate::rules::access::AccessContext;
 
-/// The allowed length of an id, in bytes. AWS uses 16 to 128, but imported ids can be shorter.
-const ID_LENGTH: std::ops::RangeInclusive<usize> = 3..=128;
-
-pub(crate) fn check(id: &str, row: &AccessKeyRow) -> Result<(), Error> {
-    let has_valid_bytes = id.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.'));
-    if !has_valid_bytes || !ID_LENGTH.contains(&id.len()) || row.sealed.len() > MAX_SEALED_SECRET {
-        return Err(Error::BadAccessKey { id: id.chars().take(*ID_LENGTH.end()).collect() });
+pub(crate) fn check(id: &str, row: &AccessKeyRow, level: ClusterLevel) -> Result<(), Error> {
+    if names::check_access_key(id, level).is_err() || row.sealed.len() > MAX_SEALED_SECRET {
+        return Err(Error::BadAccessKey { id: id.chars().take(names::MAX_LABEL).collect() });
     }
     let acts_for = row.key_pair.as_ref().map_or(&[][..], |pair| &pair.acts_for);
     if acts_for.len() > MAX_ACTS_FOR || acts_for.iter().any(|range| range.first > range.last) {
@@ -19,6 +16,13 @@ pub(crate) fn check(id: &str, row: &AccessKeyRow) -> Result<(), Error> {
     }
     if row.principal.groups.len() > MAX_USER_GROUPS {
         return Err(Error::BadAccessKey { id: id.to_owned() });
+    }
+    let invalid = |reason| Err(Error::BadKeyOptions { id: id.to_owned(), reason });
+    if row.key_pair.is_some() && (row.policy.is_some() || row.suspended.is_some()) {
+        return invalid("a key with a key pair can neither have a policy nor be disabled".to_owned());
+    }
+    if row.policy.as_ref().is_some_and(|policy| !(1..=MAX_POLICY_DOCUMENT).contains(&policy.len())) {
+        return invalid(format!("a policy has 1 to {MAX_POLICY_DOCUMENT} bytes"));
     }
     Ok(())
 }

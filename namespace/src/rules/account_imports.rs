@@ -3,7 +3,6 @@
 use crate::model::limits::MAX_IMPORTED;
 use crate::model::sign_on::AccountConflict;
 use crate::model::{Error, Outcome, QueryError, Reply, ViewError};
-use crate::rules::groups;
 
 /// Fails if one of the lists of a command is too long.
 pub(crate) fn check_lengths(lengths: &[usize]) -> Result<(), Error> {
@@ -34,7 +33,7 @@ impl ConflictList {
             Err(QueryError::Refused(Error::BadUser { reason, .. } | Error::BadGroup { reason, .. })) => reason,
             Err(QueryError::Refused(error)) => error.to_string(),
         };
-        self.0.push(AccountConflict { name: name.chars().take(groups::MAX_NAME).collect(), is_group, reason });
+        self.0.push(AccountConflict { name: name.chars().take(types::names::MAX_LABEL).collect(), is_group, reason });
         Ok(())
     }
 

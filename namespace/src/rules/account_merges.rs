@@ -12,11 +12,12 @@ use types::Timestamp;
 
 use crate::model::account_history::Revocation;
 use crate::model::limits::MAX_TEXT;
+use crate::model::s3_rights::{NamedPolicyRow, S3Rights};
 use crate::model::sign_on::{GroupRow, RevocationRow};
 use crate::model::user::UserTimes;
 use crate::model::{Error, Outcome, Rows, UserRow, View, key};
 use crate::rules::transaction::Transaction;
-use crate::rules::{account_ids, groups, revocations, user_names, user_renames, users};
+use crate::rules::{account_ids, groups, revocations, s3_rights, user_names, user_renames, users};
 
 /// The time by which the other cluster's clock may be ahead. A later time would win against all changes in this one.
 const MAX_CLOCK_LEAD: Duration = Duration::from_secs(300);
@@ -45,10 +46,13 @@ pub(crate) fn merge_user(txn: &mut Transaction<'_>, name: &str, imported: &UserR
             return Err(invalid(REMOVED.to_owned()).into());
         }
         let departed = imported.departed.map(|_| txn.now);
-        users::replace(txn, None, name, &UserRow { created: txn.now, not_before: None, departed, ..imported.clone() })?;
+        let rights = merged_rights(txn, name, None, imported)?;
+        let row = UserRow { created: txn.now, not_before: None, departed, rights, ..imported.clone() };
+        users::replace(txn, None, name, &row)?;
         return Ok(account_ids::reserve(txn, imported.source.as_ref(), uid)?);
     };
-    let row = merged(&stored, imported, txn.now);
+    let mut row = merged(&stored, imported, txn.now);
+    row.set_rights(merged_rights(txn, name, Some(&stored), imported)?, txn.now);
     // The rights follow even if the names or subjects conflict with those of another user.
     users::replace(txn, Some((&stored_name, &stored)), &stored_name, &row)?;
     if txn.rows.get(&key::removed_user(uid, times.origin))?.is_some() {
@@ -102,6 +106,40 @@ fn with_profile(stored: &UserRow, imported: &UserRow, now: Timestamp) -> UserRow
     UserRow { source, subjects, entry, former_names, departed, times, ..stored.clone() }
 }
 
+/// Returns the later S3 rights of two copies of a user.
+pub(crate) fn merged_rights(
+    txn: &Transaction<'_>,
+    name: &str,
+    stored: Option<&UserRow>,
+    imported: &UserRow,
+) -> Result<Option<S3Rights>, Error> {
+    let changed = imported.rights.as_ref().map_or(Timestamp::EPOCH, |rights| rights.changed);
+    check_history(txn, changed, None).map_err(|reason| Error::BadUser { name: name.to_owned(), reason })?;
+    s3_rights::merged(stored.and_then(|row| row.rights.as_ref()), imported.rights.as_ref())
+}
+
+pub(crate) fn merge_group_rights(
+    txn: &mut Transaction<'_>,
+    name: &str,
+    gid: u32,
+    imported: Option<&S3Rights>,
+) -> Outcome<()> {
+    let Some(imported) = imported else { return Ok(()) };
+    check_history(txn, imported.changed, None).map_err(|reason| Error::BadGroup { name: name.to_owned(), reason })?;
+    let rights = s3_rights::merged(txn.rows.row(&key::group_rights(gid))?.as_ref(), Some(imported))?;
+    Ok(s3_rights::store_for_group(txn, gid, rights.as_ref())?)
+}
+
+/// Adds a policy, or replaces an older one. Removals are not merged: a policy that nothing refers to has no effect.
+pub(crate) fn merge_policy(txn: &mut Transaction<'_>, name: &str, imported: &NamedPolicyRow) -> Outcome<()> {
+    check_history(txn, imported.changed, None)
+        .map_err(|reason| Error::BadNamedPolicy { name: name.to_owned(), reason })?;
+    match txn.rows.row::<NamedPolicyRow>(&key::named_policy(name))? {
+        Some(stored) if stored.changed >= imported.changed => Ok(()),
+        Some(_) | None => s3_rights::store_policy(txn, name, imported),
+    }
+}
+
 /// Adds or renames a group. A refusal writes nothing.
 pub(crate) fn merge_group(txn: &mut Transaction<'_>, name: &str, imported: &GroupRow) -> Outcome<()> {
     let invalid = |reason| Error::BadGroup { name: name.to_owned(), reason };
@@ -153,6 +191,7 @@ pub(crate) fn merge_revocation(txn: &mut Transaction<'_>, revocation: &Revocatio
                 |(name, row): &(String, GroupRow)| row.selector(name) == selector && row.named <= Some(*removed);
             if let Some((name, row)) = groups::stored_with_gid(&txn.rows, *gid)?.filter(is_removed) {
                 groups::remove(txn, &name, &row)?;
+                s3_rights::store_for_group(txn, row.gid, None)?;
             }
         }
     }

@@ -23,10 +23,6 @@ use crate::rules::access::{self, AccessContext};
 use crate::rules::transaction::Transaction;
 use crate::rules::{resolve, tree, xattr};
 
-/// The maximum length of a bucket name.
-pub(crate) const MAX_BUCKET: usize = 63;
-pub(crate) const MIN_BUCKET: usize = 3;
-
 /// The level from which keys refer to exactly what listings show.
 const KEYS_AS_LISTED: ClusterLevel = ClusterLevel::new(3);
 /// The maximum number of empty directories that one object can replace.

@@ -30,11 +30,11 @@ pub(crate) fn has_lost_owner(txn: &Transaction<'_>, directory: InodeId, granted:
     Ok(disabled_since(txn, row.uid)?.is_some_and(|(_, since)| granted <= since))
 }
 
-/// Returns the name of a disabled user, and the time of its last revocation.
+/// Returns the name of a user that is disabled or limited to S3, and the time of its last revocation.
 fn disabled_since(txn: &Transaction<'_>, uid: u32) -> Result<Option<(String, Timestamp)>, ViewError> {
     if uid == 0 || txn.level() < SINCE {
         return Ok(None);
     }
     let user = account_ids::user_with_uid(&txn.rows, uid)?;
-    Ok(user.filter(|(_, row)| row.is_disabled()).map(|(name, row)| (name, row.epoch())))
+    Ok(user.filter(|(_, row)| !row.has_file_access()).map(|(name, row)| (name, row.epoch())))
 }

@@ -4,22 +4,16 @@
 //! 2. A user that a provider has created has a private group with its name and id, which needs no row.
 //! 3. A name in a token selects at most one group: the one with that claim, or else the one with that name and no claim.
 
+use types::names;
+
 use crate::model::limits::{MAX_GROUPS, MAX_USER_GROUPS};
 use crate::model::sign_on::{AccountSource, ClaimedGroups, GroupRow, LIFECYCLE_SINCE};
 use crate::model::{Error, Outcome, Rows, UserRow, View, ViewError, key};
 use crate::rules::transaction::Transaction;
 use crate::rules::{account_counters, account_ids};
 
-/// The maximum length of a group name, in bytes.
-pub(crate) const MAX_NAME: usize = 128;
-
-/// Returns whether a name is not a number, and is unambiguous in `USER:GROUP` and in lists.
 fn is_valid_name(name: &str) -> bool {
-    !name.contains(is_reserved) && name.len() <= MAX_NAME && !is_number(name)
-}
-
-fn is_reserved(character: char) -> bool {
-    character.is_control() || ":,".contains(character)
+    names::check_group(name).is_ok()
 }
 
 fn is_number(name: &str) -> bool {
@@ -35,7 +29,7 @@ pub fn name_for_claim(value: &str) -> Option<String> {
     }
     let mut name = String::new();
     for character in value.chars() {
-        if is_reserved(character) || character == '%' || (name.is_empty() && is_number(value)) {
+        if names::is_reserved_in_group(character) || character == '%' || (name.is_empty() && is_number(value)) {
             name.extend(character.to_string().bytes().map(|byte| format!("%{byte:02X}")));
         } else {
             name.push(character);
@@ -96,11 +90,11 @@ pub(crate) fn replace(
     name: &str,
     row: &GroupRow,
 ) -> Outcome<()> {
-    let invalid = |reason| Err(Error::BadGroup { name: name.chars().take(MAX_NAME).collect(), reason }.into());
+    let invalid = |reason| Err(Error::BadGroup { name: name.chars().take(names::MAX_LABEL).collect(), reason }.into());
     let is_other = |other: &str| previous.is_none_or(|(own, _)| own != other);
     let gid = row.gid;
-    if !is_valid_name(name) || !is_valid_name(row.selector(name)) {
-        return invalid(format!("a name has 1 to {MAX_NAME} bytes, not only digits, and no : , or control character"));
+    if let Err(rule) = names::check_group(name).and(names::check_group(row.selector(name))) {
+        return invalid(rule.to_owned());
     }
     if let Some(existing) = txn.rows.row::<GroupRow>(&key::group(name))?.filter(|_| is_other(name)) {
         return invalid(format!("it has gid {} in the cluster, not {gid}", existing.gid));

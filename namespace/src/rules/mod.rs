@@ -59,6 +59,7 @@ pub(crate) mod required_keys;
 pub(crate) mod resolve;
 pub(crate) mod results;
 pub(crate) mod revocations;
+pub(crate) mod s3_rights;
 pub(crate) mod sessions;
 pub(crate) mod snapshots;
 pub(crate) mod source;

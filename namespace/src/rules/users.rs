@@ -7,19 +7,19 @@
 
 use types::{ClusterLevel, Timestamp};
 
+use crate::model::key::PolicyHolder;
 use crate::model::limits::{
     MAX_FORMER_NAMES, MAX_TEXT, MAX_UNINDEXED_USERS, MAX_USER_GROUPS, MAX_USER_SUBJECTS, MAX_USERS,
 };
 use crate::model::sign_on::{LIFECYCLE_SINCE, Subject};
 use crate::model::{Error, Outcome, QueryError, Rows, UserRow, View, ViewError, codec, key};
 use crate::rules::transaction::Transaction;
-use crate::rules::user_names::{self, MAX_NAME};
-use crate::rules::{account_counters, account_ids};
+use crate::rules::{account_counters, account_ids, s3_rights, user_names};
 
 /// Fails if a part of a subject is empty, is too long, or contains control characters.
 pub(crate) fn check_subject(subject: &Subject) -> Result<(), Error> {
     let is_valid = |text: &str, limit| (1..=limit).contains(&text.len()) && !text.contains(char::is_control);
-    if is_valid(&subject.provider, MAX_NAME) && is_valid(&subject.id, MAX_TEXT) {
+    if is_valid(&subject.provider, types::names::MAX_USER) && is_valid(&subject.id, MAX_TEXT) {
         Ok(())
     } else {
         Err(Error::BadSubject)
@@ -89,6 +89,7 @@ pub(crate) fn remove(txn: &mut Transaction<'_>, name: &str, row: &UserRow) -> Re
         return Ok(());
     }
     txn.remove(key::uid(row.principal.uid));
+    s3_rights::unindex(txn, PolicyHolder::User(row.principal.uid), row.rights.as_ref());
     row.subjects().iter().for_each(|subject| txn.remove(key::subject(subject)));
     row.former_names().iter().for_each(|former| txn.remove(key::former_name(former)));
     account_counters::update_counters(txn, |counters| counters.users = counters.users.saturating_sub(1))
@@ -105,6 +106,7 @@ pub(crate) fn index_if_missing(txn: &mut Transaction<'_>, name: &str, row: &User
 
 fn index(txn: &mut Transaction<'_>, name: &str, row: &UserRow) -> Result<(), ViewError> {
     txn.put(key::uid(row.principal.uid), &name);
+    s3_rights::index(txn, PolicyHolder::User(row.principal.uid), row.rights.as_ref());
     row.subjects().iter().for_each(|subject| txn.put(key::subject(subject), &name));
     row.former_names().iter().for_each(|former| txn.put(key::former_name(former), &name));
     if let Some(entry) = row.entry.as_ref().filter(|entry| entry.is_pinned) {
@@ -120,6 +122,9 @@ fn check(view: &dyn View, name: &str, row: &UserRow, stored_name: Option<&str>, 
         return invalid(format!("a user is in at most {MAX_USER_GROUPS} groups"));
     }
     let uid = row.principal.uid;
+    if uid == 0 && row.is_s3_only() {
+        return invalid("uid 0 cannot be limited to S3".to_owned());
+    }
     let (count, limit, uid_holder) = if is_indexed {
         (account_counters::counters(view)?.users as usize, MAX_USERS, view.row::<String>(&key::uid(uid))?)
     } else {

@@ -84,6 +84,7 @@ fn publication() -> Publication {
         attributes: Vec::new(),
         condition: None,
         lock: None,
+        origin: None,
     }
 }
 
@@ -100,12 +101,22 @@ fn completion() -> Completion {
         part_list: Vec::new(),
         lock: None,
         class: None,
+        origin: None,
     }
 }
 
 fn access_key() -> AccessKeyRow {
     let principal = Principal { uid: 1000, gid: 100, groups: Vec::new(), path_check: None, verbatim: None };
-    AccessKeyRow { principal, sealed: Vec::new(), created: Timestamp::EPOCH, user: None, expires: None, key_pair: None }
+    AccessKeyRow {
+        principal,
+        sealed: Vec::new(),
+        created: Timestamp::EPOCH,
+        user: None,
+        expires: None,
+        policy: None,
+        suspended: None,
+        key_pair: None,
+    }
 }
 
 fn user(order: UserEdit) -> User {
@@ -215,7 +226,8 @@ fn change_commands() -> Vec<(Command, &'static str)> {
         (Publish { publication: publication() }.into(), "Publish b:k"),
         (DeleteKey { bucket: text("b"), key: b"k".to_vec(), condition: None }.into(), "DeleteKey b:k"),
         (
-            SoftDeleteKey { bucket: text("b"), key: b"k".to_vec(), condition: None, keep_nanos: 1 }.into(),
+            SoftDeleteKey { bucket: text("b"), key: b"k".to_vec(), condition: None, keep_nanos: 1, origin: None }
+                .into(),
             "DeleteKey b:k",
         ),
         (CreateBucket { bucket: text("b"), place: at("/b"), ownership: OWNER }.into(), "CreateBucket b:, /b"),
@@ -225,7 +237,7 @@ fn change_commands() -> Vec<(Command, &'static str)> {
             "SetBucketSetting b:",
         ),
         (RenameKey { rename }.into(), "RenameKey b:k, b:l"),
-        (PutAccessKey { id: text("AKIA"), row: access_key() }.into(), "PutAccessKey \"AKIA\""),
+        (PutAccessKey { id: text("AKIA"), row: access_key(), replaces: None }.into(), "PutAccessKey \"AKIA\""),
         (RemoveAccessKey { id: text("AKIA") }.into(), "RemoveAccessKey \"AKIA\""),
         (
             CreateUpload { bucket: text("b"), key: b"k".to_vec(), properties: Vec::new(), class: None }.into(),
@@ -402,6 +414,7 @@ fn internal_commands() -> Vec<(Command, &'static str)> {
         (MarkIds { limit: 1 }.into(), "MarkIds"),
         (NumberEntries { entries: Vec::new() }.into(), "NumberEntries"),
         (Group { name: text("g"), order: GroupEdit::Remove }.into(), "Group"),
+        (SetNamedPolicy { name: text("p"), document: None }.into(), "SetNamedPolicy"),
         (TrimFeeds { limit: 1, space: ByteSize::ZERO }.into(), "TrimFeeds"),
         (ClaimSubscription { id: SubscriptionId::new(1), keeps_detail: None }.into(), "ClaimSubscription"),
         (
@@ -410,7 +423,11 @@ fn internal_commands() -> Vec<(Command, &'static str)> {
         ),
         (ExpireLogins { limit: 1 }.into(), "ExpireLogins"),
         (SyncDirectory::default().into(), "SyncDirectory"),
-        (ImportAccounts { revocations: None, users: Vec::new(), groups: Vec::new() }.into(), "ImportAccounts"),
+        (
+            ImportAccounts { revocations: None, users: Vec::new(), groups: Vec::new(), ..ImportAccounts::default() }
+                .into(),
+            "ImportAccounts",
+        ),
         (key_commands()[0].clone(), "CreateNamedKey"),
         (key_commands()[1].clone(), "RotateNamedKey"),
         (key_commands()[2].clone(), "RewrapKeys"),

@@ -1,4 +1,4 @@
-//! Refuses the requests that a client sends for a disabled user.
+//! Refuses the requests that a client sends for a user that is disabled or limited to S3.
 //!
 //! The user's own keys and logins end with it, but the key of a shared mount stays valid, and a local process needs none. The state
 //! machine decides on deferred changes, which are acknowledged already.
@@ -32,8 +32,9 @@ impl ClientStream {
         let Some(uid) = principal.map(|principal| principal.uid).filter(is_checked) else { return Ok(()) };
         let refusal = |code: Code, message| Err(RequestRefusal { class: code.into(), message });
         match query::user_with_uid(&*self.service.state.store, uid) {
-            Ok(Some((name, row))) if row.is_disabled() && !self.is_final_flush(row.epoch(), op) => {
-                refusal(Code::Denied, format!("user {name} is disabled"))
+            Ok(Some((name, row))) if !row.has_file_access() && !self.is_final_flush(row.epoch(), op) => {
+                let state = if row.is_disabled() { "is disabled" } else { "may only use S3" };
+                refusal(Code::Denied, format!("user {name} {state}"))
             }
             Ok(_) => Ok(()),
             Err(error) => refusal(Code::Io, error.to_string()),

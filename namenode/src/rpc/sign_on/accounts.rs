@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use namespace::command::{Group, Reply};
+use namespace::command::{Group, Reply, SetNamedPolicy, User};
 use namespace::sign_on::{GroupEdit, LIFECYCLE_SINCE};
+use namespace::user::UserEdit;
 use namespace::view::{View, ViewError};
 use namespace::{MAX_IMPORTED, account, query};
-use proto::v1;
-use proto::v1::change_account_request::Order;
+use proto::v1::change_account_request::{Order, UserRights};
 use proto::v1::find_in_directory_request::Name;
+use proto::{WireError, v1};
 use tonic::Status;
 
 use super::directory::LookupPurpose;
@@ -16,6 +17,7 @@ use crate::audit::AuditSource;
 use crate::rpc::ServiceContext;
 use crate::rpc::jobs::{operator_name, submit};
 use crate::wire::fields::label;
+use crate::wire::s3_rights;
 use crate::wire::users::{import_accounts, wire_group, wire_user};
 
 /// The number of users that are read at a time.
@@ -55,17 +57,18 @@ pub(super) async fn import(
     from: AuditSource,
     request: v1::ImportAccountsRequest,
 ) -> Result<v1::ImportAccountsReply, Status> {
-    let v1::ImportAccountsRequest { users, groups, by, revocations } = request;
+    let v1::ImportAccountsRequest { users, groups, by, revocations, policies } = request;
     let by = operator_name(by)?;
     if service.member.settings.is_safe_mode() {
         return Err(Status::failed_precondition(proto::SAFE_MODE));
     }
-    let subject = match revocations.len() {
-        0 => format!("{} users and {} groups", users.len(), groups.len()),
-        count => format!("{count} revocations"),
+    let subject = match (revocations.len(), policies.len()) {
+        (0, 0) => format!("{} users and {} groups", users.len(), groups.len()),
+        (0, count) => format!("{count} policies"),
+        (count, _) => format!("{count} revocations"),
     };
-    let command =
-        import_accounts(users, groups, &revocations).map_err(|error| Status::invalid_argument(error.to_string()))?;
+    let command = import_accounts(users, groups, &revocations, policies)
+        .map_err(|error| Status::invalid_argument(error.to_string()))?;
     let result = submit(service, command.into()).await;
     match service.audit_operator(from, by, "ImportAccounts", subject, result).await? {
         Reply::Conflicts { conflicts } => {
@@ -80,8 +83,8 @@ pub(super) async fn change(
     from: AuditSource,
     request: v1::ChangeAccountRequest,
 ) -> Result<v1::ChangeAccountReply, Status> {
-    let checked =
-        |text| label(text, "ChangeAccountRequest").map_err(|error| Status::invalid_argument(error.to_string()));
+    let invalid = |error: WireError| Status::invalid_argument(error.to_string());
+    let checked = |text| label(text, "ChangeAccountRequest").map_err(invalid);
     let (name, by) = (checked(request.name)?, operator_name(request.by)?);
     let order = request.order.ok_or_else(|| Status::invalid_argument("the request has no order"))?;
     if service.member.settings.is_safe_mode() {
@@ -101,9 +104,33 @@ pub(super) async fn change(
             ("RenameGroup", edit_group(service, &name, GroupEdit::Rename { to: checked(to)? }).await)
         }
         Order::RemoveGroup(_) => ("RemoveGroup", remove_group(service, &name).await),
+        Order::AllocateUser(_) => {
+            let first_id = service.member.config.settings.sign_on.first_id;
+            ("AddUser", edit_user(service, &name, UserEdit::Allocate { first_id }).await)
+        }
+        Order::SetUserRights(UserRights { policies, s3_only }) => {
+            let policies = policies.map(|policies| s3_rights::names(policies.names)).transpose().map_err(invalid)?;
+            ("SetUserRights", edit_user(service, &name, UserEdit::SetRights { policies, s3_only }).await)
+        }
+        Order::SetGroupPolicies(policies) => {
+            let policies = s3_rights::names(policies.names).map_err(invalid)?;
+            ("SetGroupPolicies", edit_group(service, &name, GroupEdit::SetPolicies { policies }).await)
+        }
+        Order::PutPolicy(document) => {
+            ("PutNamedPolicy", set_policy(service, &name, Some(s3_rights::document(document).map_err(invalid)?)).await)
+        }
+        Order::RemovePolicy(_) => ("RemoveNamedPolicy", set_policy(service, &name, None).await),
     };
     service.audit_operator(from, by, operation, name, result).await?;
     Ok(v1::ChangeAccountReply {})
+}
+
+async fn edit_user(service: &ServiceContext, name: &str, order: UserEdit) -> Result<(), Status> {
+    submit(service, User { name: name.to_owned(), order }.into()).await.map(drop)
+}
+
+async fn set_policy(service: &ServiceContext, name: &str, document: Option<String>) -> Result<(), Status> {
+    submit(service, SetNamedPolicy { name: name.to_owned(), document }.into()).await.map(drop)
 }
 
 async fn edit_group(service: &ServiceContext, name: &str, order: GroupEdit) -> Result<(), Status> {

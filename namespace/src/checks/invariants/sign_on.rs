@@ -7,6 +7,8 @@ use types::ClusterLevel;
 use super::decoded_rows::{DecodedRows, decode};
 use crate::model::codec::{self, EMPTY};
 use crate::model::identity::PublicKey;
+use crate::model::key::PolicyHolder;
+use crate::model::s3_rights::S3Rights;
 use crate::model::sign_on::{GroupRow, LoginRow};
 use crate::model::{MemoryView, key};
 use crate::queries;
@@ -23,6 +25,9 @@ pub(super) fn check(state: &MemoryView, rows: &DecodedRows) {
     for (name, row) in &rows.users {
         insert(key::uid(row.principal.uid), codec::encode(name));
         row.subjects().iter().for_each(|subject| insert(key::subject(subject), codec::encode(name)));
+        for policy in row.rights.iter().flat_map(|rights| &rights.policies) {
+            insert(key::attachment(policy, PolicyHolder::User(row.principal.uid)), EMPTY.to_vec());
+        }
         for former in row.former_names() {
             assert!(!rows.users.contains_key(former), "a reserved name is in use");
             insert(key::former_name(former), codec::encode(name));
@@ -36,6 +41,13 @@ pub(super) fn check(state: &MemoryView, rows: &DecodedRows) {
         group.claim.iter().for_each(|claim| insert(key::group_claim(claim), codec::encode(&name)));
         group_count += 1;
     }
+    for (key, value) in stored.extract_if(.., |key, _| key.starts_with(b"5b")) {
+        let gid = u32::from_be_bytes(key[2..].try_into().expect("the key is well-formed"));
+        for policy in decode::<S3Rights>(&key, &value).policies {
+            insert(key::attachment(&policy, PolicyHolder::Group(gid)), EMPTY.to_vec());
+        }
+    }
+    let policy_count = stored.extract_if(.., |key, _| key.starts_with(b"5o")).count();
     let mut login_counts: BTreeMap<String, u32> = BTreeMap::new();
     for (key, value) in stored.extract_if(.., |key, _| key.starts_with(b"6k")) {
         let public_key = PublicKey::from_bytes(key[2..].try_into().expect("the key is well-formed"));
@@ -47,6 +59,7 @@ pub(super) fn check(state: &MemoryView, rows: &DecodedRows) {
     login_counts.iter().for_each(|(user, count)| insert(key::login_count(user), codec::encode(count)));
     let counters = account_counters::counters(state).expect("in-memory reads cannot fail");
     assert_eq!((counters.users as usize, counters.groups), (rows.users.len(), group_count));
+    assert_eq!(counters.policies.unwrap_or(0) as usize, policy_count);
     stored.remove(key::ACCOUNT_COUNTERS);
     // These rows outlive the accounts.
     stored.retain(|key, _| !(key[0] == b'5' && b"emprstv".contains(&key[1])));

@@ -3,7 +3,7 @@
 subject! {
     identities:
     BadAccessKey = 94 { 0 id: String } => Code::InvalidArgument,
-        ("invalid access key id {id:?}"), remedy ("use 3 to 128 characters of A-Z, a-z, 0-9, '_', '-' and '.'");
+        ("invalid access key id {id:?}"), remedy ("use 3 to 128 characters of A-Z, a-z, 0-9, '_', '-' and '.', or from cluster level 5 also '@'");
     BadNodeName = 260 { 0 name: String, 1 limit: u32 } => Code::InvalidArgument,
         ("{name:?} is not a valid node name: use up to {limit} letters, digits and _ - . (not only digits)");
     NodeHasKey = 261 { 0 name: String } => Code::Exists,
@@ -55,4 +55,11 @@ subject! {
     DistrustedSubject = 520 { 0 provider: String, 1 id: String } => Code::Denied,
         ("the subject {id:?} of provider {provider} is distrusted"),
         remedy ("an administrator can run {}", trust_command("NAME", provider, id));
+    BadNamedPolicy = 570 { 0 name: String, 1 reason: String } => Code::InvalidArgument, ("invalid policy {name:?}: {reason}");
+    PolicyAttached = 571 { 0 name: String, 1 holder: String } => Code::NotEmpty,
+        ("the policy {name} is attached to {holder}"), remedy ("detach it first, with ashlar admin user set or group set");
+    S3OnlyUser = 572 { 0 name: String } => Code::Denied, ("user {name} may only use S3");
+    BadKeyOptions = 573 { 0 id: String, 1 reason: String } => Code::InvalidArgument, ("invalid access key {id}: {reason}");
+    TooManyRights = 574 { 0 uid: u32, 1 limit: u32 } => Code::TooLarge,
+        ("the policies of uid {uid} and its groups are longer than {limit} bytes together"), remedy ("detach some");
 }

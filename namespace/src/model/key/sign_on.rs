@@ -129,3 +129,48 @@ pub(crate) fn group(name: &str) -> Vec<u8> {
 pub(crate) fn groups() -> KeyRange {
     KeyRange::with_prefix(vec![b'7'])
 }
+
+pub(crate) fn named_policy(name: &str) -> Vec<u8> {
+    tagged(b'5', &[b"o", name.as_bytes()])
+}
+
+pub(crate) fn named_policies() -> KeyRange {
+    KeyRange::with_prefix(b"5o".to_vec())
+}
+
+pub(crate) fn group_rights(gid: u32) -> Vec<u8> {
+    tagged(b'5', &[b"b", &gid.to_be_bytes()])
+}
+
+pub(crate) fn all_group_rights() -> KeyRange {
+    KeyRange::with_prefix(b"5b".to_vec())
+}
+
+/// The account to which a policy is attached.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PolicyHolder {
+    User(u32),
+    Group(u32),
+}
+
+/// Returns the key of an attachment. Zero is a safe separator, because names of policies cannot contain it.
+pub(crate) fn attachment(policy: &str, holder: PolicyHolder) -> Vec<u8> {
+    let (kind, id) = match holder {
+        PolicyHolder::User(uid) => (b'u', uid),
+        PolicyHolder::Group(gid) => (b'g', gid),
+    };
+    tagged(b'5', &[b"a", policy.as_bytes(), &[0, kind], &id.to_be_bytes()])
+}
+
+pub(crate) fn attachments(policy: &str) -> KeyRange {
+    KeyRange::with_prefix(tagged(b'5', &[b"a", policy.as_bytes(), &[0]]))
+}
+
+/// Returns the account in a key built by [`attachment`].
+pub(crate) fn holder_of_attachment(index_key: &[u8]) -> Result<PolicyHolder, ViewError> {
+    match index_key.last_chunk::<5>() {
+        Some([b'u', id @ ..]) => Ok(PolicyHolder::User(u32::from_be_bytes(*id))),
+        Some([b'g', id @ ..]) => Ok(PolicyHolder::Group(u32::from_be_bytes(*id))),
+        _ => Err(KeyReader::new(index_key).damaged()),
+    }
+}

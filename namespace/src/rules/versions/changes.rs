@@ -8,8 +8,8 @@ use types::{InodeId, Timestamp, VersionId};
 use crate::model::feed::{EventScope, ObjectChange};
 use crate::model::{
     BucketRow, DirectoryProtection, DirectoryRow, EntryRef, Error, FileData, FileVersion, InodeBody, InodeRow,
-    LockChange, ObjectVersion, Outcome, PORTABLE_VERSIONS, QueryError, Rows, UsageChange, VersionError, VersionRow,
-    ViewError, key,
+    LockChange, ObjectOrigin, ObjectVersion, Outcome, PORTABLE_VERSIONS, QueryError, Rows, UsageChange, VersionError,
+    VersionRow, ViewError, key,
 };
 use crate::rules::accounting::{self, EntryCountChange};
 use crate::rules::bucket::{self, ObjectKey};
@@ -25,6 +25,33 @@ pub(crate) fn versioning_of(txn: &Transaction<'_>, bucket: &BucketRow) -> Result
     }
 }
 
+/// The version or marker that becomes the latest of its key.
+#[derive(Debug, Clone, Copy)]
+struct Successor {
+    time: Timestamp,
+    /// Whether it replaces the null version.
+    is_null: bool,
+}
+
+impl Successor {
+    fn new(
+        txn: &Transaction<'_>,
+        versioning: Versioning,
+        origin: Option<ObjectOrigin>,
+        key: &ObjectKey,
+    ) -> Outcome<Self> {
+        match origin {
+            None => Ok(Self { time: txn.now, is_null: versioning == Versioning::Suspended }),
+            // Replacing the null version would pass by its lock.
+            Some(ObjectOrigin { is_null: true, .. }) if matches!(versioning, Versioning::Locking { .. }) => {
+                let reason = "a bucket with object lock gets no null versions".to_owned();
+                Err(VersionError::CannotImport { place: key.show(), reason }.into())
+            }
+            Some(ObjectOrigin { modified, is_null }) => Ok(Self { time: modified, is_null }),
+        }
+    }
+}
+
 /// Makes a new file the current version of a key. Returns that version if the bucket has versioning.
 pub(crate) fn put(
     txn: &mut Transaction<'_>,
@@ -32,7 +59,14 @@ pub(crate) fn put(
     key: &ObjectKey,
     row: &mut InodeRow,
     requested: Option<ObjectLock>,
+    origin: Option<ObjectOrigin>,
 ) -> Outcome<Option<ObjectVersion>> {
+    if let Some(origin) = origin {
+        versions::check_bucket_owner(&txn.rows, txn.caller, bucket.inode, &key.show())?;
+        if let Some((mtime, _)) = row.times_mut() {
+            *mtime = origin.modified;
+        }
+    }
     let versioning = versioning_of(txn, bucket)?;
     let lock = lock::of_new_version(txn.now, versioning, requested, key)?;
     let slot = bucket::slot_for_file(txn, bucket, key, (row.uid, row.gid))?;
@@ -42,10 +76,11 @@ pub(crate) fn put(
     };
     check_own(txn, bucket.inode, &slot, key)?;
     let mut key_versions = KeyVersions::load(&txn.rows, txn.caller, bucket, key)?;
-    supersede(txn, &mut key_versions, versioning, bucket, key)?;
-    if versioning != Versioning::Suspended {
+    let successor = Successor::new(txn, versioning, origin, key)?;
+    supersede(txn, &mut key_versions, successor, bucket, key)?;
+    if versioning != Versioning::Suspended || !successor.is_null {
         let id = next_id(txn, bucket.inode)?;
-        lock::set_version(txn, row, FileVersion { id, is_null: false, lock })?;
+        lock::set_version(txn, row, FileVersion { id, is_null: successor.is_null, lock })?;
         count_version(txn, slot.directory, 1)?;
     }
     tree::place_in_slot(txn, &key.place(bucket), true, &slot, row)?;
@@ -60,9 +95,14 @@ pub(crate) fn delete_current(
     key: &ObjectKey,
     found: Option<(EntryRef, InodeRow)>,
     keep: Duration,
+    origin: Option<ObjectOrigin>,
 ) -> Outcome<Option<ObjectVersion>> {
+    if origin.is_some() {
+        versions::check_bucket_owner(&txn.rows, txn.caller, bucket.inode, &key.show())?;
+    }
     if let Some(versioning) = versioning_of(txn, bucket)?.filter(|_| !key.is_directory) {
-        return add_marker(txn, bucket, key, versioning);
+        let successor = Successor::new(txn, versioning, origin, key)?;
+        return add_marker(txn, bucket, key, successor);
     }
     let Some((slot, row)) = found else { return Ok(None) };
     let place = key.place(bucket);
@@ -81,7 +121,7 @@ fn add_marker(
     txn: &mut Transaction<'_>,
     bucket: &BucketRow,
     key: &ObjectKey,
-    versioning: Versioning,
+    successor: Successor,
 ) -> Outcome<Option<ObjectVersion>> {
     match upload::check_put(&txn.rows, txn.caller, bucket, key) {
         // No object can be at this key, so there is nothing to hide.
@@ -90,16 +130,19 @@ fn add_marker(
     }
     let mut key_versions = KeyVersions::load(&txn.rows, txn.caller, bucket, key)?;
     let parent = key_versions.current.as_ref().map(|(slot, _)| slot.directory);
-    supersede(txn, &mut key_versions, versioning, bucket, key)?;
+    supersede(txn, &mut key_versions, successor, bucket, key)?;
     let id = next_id(txn, key_versions.bucket)?;
-    txn.put(key::version(key_versions.bucket, &key_versions.key, id), &VersionRow::marker(txn.now, txn.caller.uid()));
-    if versioning == Versioning::Suspended {
+    txn.put(
+        key::version(key_versions.bucket, &key_versions.key, id),
+        &VersionRow::marker(successor.time, txn.caller.uid()),
+    );
+    if successor.is_null {
         set_null(txn, &mut key_versions, Some(id));
     }
     if let Some(parent) = parent {
         bucket::prune(txn, bucket.inode, parent)?;
     }
-    let listed_id = if versioning == Versioning::Suspended { VersionId::NULL } else { id };
+    let listed_id = if successor.is_null { VersionId::NULL } else { id };
     record_removal(txn, &key_versions, listed_id, EventScope::DeleteMarker);
     Ok(key_versions.latest(&txn.rows)?.map(|marker| marker.version))
 }
@@ -146,7 +189,7 @@ pub(crate) fn delete_version(
 fn supersede(
     txn: &mut Transaction<'_>,
     key_versions: &mut KeyVersions,
-    versioning: Versioning,
+    successor: Successor,
     bucket: &BucketRow,
     key: &ObjectKey,
 ) -> Outcome<()> {
@@ -156,7 +199,7 @@ fn supersede(
         check_closed(txn, row, key)?;
     }
     txn.changes_versions = true;
-    if versioning == Versioning::Suspended
+    if successor.is_null
         && let Some(null) = key_versions.find(&txn.rows, VersionId::NULL)?
     {
         remove(txn, key_versions, &null)?;
@@ -166,7 +209,7 @@ fn supersede(
     let Some((slot, row)) = key_versions.current.take() else { return Ok(()) };
     let (id, row) = seal(txn, key_versions.bucket, &slot, row)?;
     count_version(txn, slot.directory, -1)?;
-    let history_slot = add_row(txn, key_versions, id, &row, txn.now);
+    let history_slot = add_row(txn, key_versions, id, &row, successor.time);
     relocate(txn, &row, &slot, &history_slot)?;
     if is_null {
         set_null(txn, key_versions, Some(id));

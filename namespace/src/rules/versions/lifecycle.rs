@@ -145,7 +145,7 @@ impl BucketRules {
                 };
                 let (all, found) = *expired;
                 match found.history {
-                    None => drop(changes::delete_current(txn, &self.bucket, &key, found.file, keep)?),
+                    None => drop(changes::delete_current(txn, &self.bucket, &key, found.file, keep, None)?),
                     Some(_) => changes::delete_version(txn, &self.bucket, &key, (all, found), false)?,
                 }
             }

@@ -49,9 +49,11 @@ fn put_key(id: &str, user: Option<&str>, number: u8, acts_for: Vec<UidRange>) ->
         created: Timestamp::EPOCH,
         user: user.map(str::to_owned),
         expires: None,
+        policy: None,
+        suspended: None,
         key_pair: Some(UserKeyPair { public: key(number), acts_for }),
     };
-    PutAccessKey { id: id.to_owned(), row }.into()
+    PutAccessKey { id: id.to_owned(), row, replaces: None }.into()
 }
 
 fn user(order: UserEdit) -> Command {

@@ -6,6 +6,7 @@ mod imports;
 mod merges;
 mod renames;
 mod revocations;
+mod s3_rights;
 mod statements;
 
 use types::{ClusterLevel, Timestamp};
@@ -231,9 +232,11 @@ fn key_of_a_login_passes_to_no_other_holder() {
             created: Timestamp::EPOCH,
             user: None,
             expires: None,
+            policy: None,
+            suspended: None,
             key_pair,
         };
-        PutAccessKey { id: format!("KEY{number}"), row }
+        PutAccessKey { id: format!("KEY{number}"), row, replaces: None }
     };
     cluster.log_in("ann", 1, false).expect("logged in");
     cluster.run(put_key(2)).expect("stored");
@@ -330,8 +333,12 @@ fn imported_accounts_keep_their_ids_and_subjects() {
     let groups = Some(ClaimedGroups { names: vec!["eng".to_owned()], is_admin: false });
     source.run(SignIn { groups, ..source.sign_in("1", "ann") }).expect("created");
     let users = query::users(&source.0.state, "", 10).expect("listed");
-    let import =
-        ImportAccounts { revocations: None, users, groups: query::groups(&source.0.state, "", 10).expect("listed") };
+    let import = ImportAccounts {
+        revocations: None,
+        users,
+        groups: query::groups(&source.0.state, "", 10).expect("listed"),
+        ..ImportAccounts::default()
+    };
 
     let mut target = SignOnCluster::new();
     for _ in 0..2 {

@@ -136,6 +136,7 @@ fn expiry_prunes_implicit_directories() {
             properties: Vec::new(),
             attributes: Vec::new(),
             lock: None,
+            origin: None,
         };
         cluster.run(Publish { publication }).expect("published");
     }

@@ -1,6 +1,7 @@
 mod imports;
 mod notifications;
 mod older_files;
+mod origins;
 
 use types::lifecycle::{Expiration, LifecycleRule, NoncurrentExpiration};
 use types::versioning::{DAY, DefaultRetention, ObjectLock, Retention, RetentionMode, RetentionPeriod, Versioning};
@@ -49,6 +50,7 @@ fn publish(key: &str, lock: Option<ObjectLock>) -> Publish {
             attributes,
             condition: None,
             lock,
+            origin: None,
         },
     }
 }

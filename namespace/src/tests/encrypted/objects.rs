@@ -47,6 +47,7 @@ fn publish(bucket: &str, key: &str, content: PublishedContent) -> Publish {
         attributes: Vec::new(),
         condition: None,
         lock: None,
+        origin: None,
     };
     Publish { publication }
 }
@@ -82,6 +83,7 @@ fn properties_and_part_lists_are_encrypted() {
         part_list: part_list.clone(),
         lock: None,
         class: None,
+        origin: None,
     };
     let first = leader.run(CompleteUpload { completion: completion.clone() }).expect("completed");
     assert_eq!(leader.run(CompleteUpload { completion }), Ok(first));

@@ -80,6 +80,7 @@ fn arguments_with_classes_keep_their_bytes() {
             part_list,
             lock,
             class,
+            origin: None,
         }),
     ];
     let expected = [

@@ -47,7 +47,16 @@ fn identities_keep_their_bytes() {
     let created = Timestamp::from_nanos(9);
     let key_pair = Some(UserKeyPair { public: KEY, acts_for: vec![UidRange { first: 1000, last: 1999 }] });
     let principal = Principal { uid: 1000, gid: 100, groups: Vec::new(), path_check: None, verbatim: None };
-    let access_key = AccessKeyRow { principal, sealed: Vec::new(), created, user: None, expires: None, key_pair };
+    let access_key = AccessKeyRow {
+        principal,
+        sealed: Vec::new(),
+        created,
+        user: None,
+        expires: None,
+        policy: None,
+        suspended: None,
+        key_pair,
+    };
     let invitation = InvitationRow { key: KEY, expires: created, replaces: false, used_for: Some(OTHER) };
     let actual = [
         batch.encode(),

@@ -73,7 +73,8 @@ fn commands_keep_their_bytes() {
         (ExpireLogins { limit: 5 }.into(), "018219019c8105"),
         (sync.into(), "018219019d848182616183070880818261610981616180"),
         (
-            ImportAccounts { revocations: None, users, groups: vec![(name(), group())] }.into(),
+            ImportAccounts { revocations: None, users, groups: vec![(name(), group())], ..ImportAccounts::default() }
+                .into(),
             "018219019e82818261618383070880f401818261618209820080",
         ),
         (edit(UserEdit::SignOut), "018218f5826161820380"),
@@ -178,7 +179,10 @@ fn lifecycle_commands_keep_their_bytes() {
             SyncDirectory { details: Some(details), ..SyncDirectory::default() }.into(),
             "018219019d858080808084f681826161826165f5818261616161818261616161",
         ),
-        (ImportAccounts { users: Vec::new(), groups: Vec::new(), revocations }.into(), "018219019e838080818201820701"),
+        (
+            ImportAccounts { users: Vec::new(), groups: Vec::new(), revocations, ..ImportAccounts::default() }.into(),
+            "018219019e838080818201820701",
+        ),
     ] {
         assert_eq!(hex(&codec::encode(&command)), expected);
         assert_eq!(command.since(), LIFECYCLE_SINCE);
@@ -219,6 +223,28 @@ fn lifecycle_rows_keep_their_bytes() {
         (key::pinned_entry("e"), "356565"),
         (key::pinned_id(2), "357000000002"),
         (key::id_marks(2), "356d00000002"),
+    ] {
+        assert_eq!(hex(&bytes), expected);
+    }
+}
+
+#[test]
+fn rights_keep_their_bytes() {
+    use crate::model::key::PolicyHolder;
+    use crate::model::s3_rights::{NamedPolicyRow, S3Rights};
+    let rights = S3Rights { policies: vec!["p".to_owned()], s3_only: true, changed: time(2) };
+    let user = UserRow { rights: Some(rights.clone()), ..UserRow::new(principal(), time(1)) };
+    let plain_key = crate::model::AccessKeyRow::new(principal(), vec![5], time(1));
+    let access_key = crate::model::AccessKeyRow { policy: Some("d".to_owned()), suspended: Some(true), ..plain_key };
+    for (bytes, expected) in [
+        (codec::encode(&rights), "0183816170f502"),
+        (codec::encode(&user), "018c83070880f401f6f6f6f6f6f6f6f683816170f502"),
+        (codec::encode(&access_key), "018883070880410501f6f6f66164f5"),
+        (codec::encode(&NamedPolicyRow { document: "d".to_owned(), changed: time(2) }), "0182616402"),
+        (codec::encode(&crate::model::ObjectOrigin { modified: time(2), is_null: true }), "018202f5"),
+        (key::named_policy("p"), "356f70"),
+        (key::group_rights(9), "356200000009"),
+        (key::attachment("p", PolicyHolder::Group(9)), "356170006700000009"),
     ] {
         assert_eq!(hex(&bytes), expected);
     }

@@ -27,6 +27,7 @@ fn history() -> Vec<Command> {
                 attributes,
                 condition: None,
                 lock: None,
+                origin: None,
             },
         }
     };

@@ -71,6 +71,7 @@ impl VersionTestHistory {
                     attributes,
                     condition: None,
                     lock: None,
+                    origin: None,
                 };
                 let Ok(Reply::Object { version, .. }) = self.cluster.run(Publish { publication }) else {
                     panic!("stored")

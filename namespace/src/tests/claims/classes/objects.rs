@@ -37,7 +37,17 @@ fn copy(cluster: &TestNamespace, key: &str, inherited: Option<ClassId>, class: O
     let bucket = bucket();
     let key = key.into();
     Publish {
-        publication: Publication { bucket, key, content, etag, properties, attributes, condition: None, lock: None },
+        publication: Publication {
+            bucket,
+            key,
+            content,
+            etag,
+            properties,
+            attributes,
+            condition: None,
+            lock: None,
+            origin: None,
+        },
     }
 }
 
@@ -73,6 +83,7 @@ fn upload(cluster: &mut TestNamespace, session: SessionId, class: Option<ClassId
         part_list,
         lock: None,
         class: None,
+        origin: None,
     }
 }
 

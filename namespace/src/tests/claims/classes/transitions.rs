@@ -90,7 +90,8 @@ fn older_noncurrent_versions_transition_although_locked() {
         let key = "k".into();
         let (etag, properties, attributes, condition) = Default::default();
         let lock = Some(ObjectLock { retention: None, legal_hold: Some(true) });
-        let publication = Publication { bucket, key, content, etag, properties, attributes, condition, lock };
+        let publication =
+            Publication { bucket, key, content, etag, properties, attributes, condition, lock, origin: None };
         cluster.run(Publish { publication }).expect("stored");
     }
     cluster.run(rules(&[(TransitionTime::Noncurrent { days: 1, newer_versions: Some(1) }, "WARM")])).expect("set");

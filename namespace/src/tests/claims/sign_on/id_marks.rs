@@ -68,7 +68,12 @@ fn users_of_a_backup_from_before_level_4_are_indexed() {
 fn first_id_above_the_block_selects_another_block() {
     const HIGH: u32 = 2_100_000_000;
     let mut cluster = SignOnCluster::at(LIFECYCLE_SINCE);
-    cluster.conflicts(ImportAccounts { users: Vec::new(), groups: Vec::new(), revocations: None });
+    cluster.conflicts(ImportAccounts {
+        users: Vec::new(),
+        groups: Vec::new(),
+        revocations: None,
+        ..ImportAccounts::default()
+    });
     cluster.run(SignIn { first_id: HIGH, ..cluster.sign_in("ann", "ann") }).expect("created");
     assert!(cluster.user("ann").principal.uid >= HIGH + 2_000_000);
 }

@@ -7,7 +7,15 @@ impl SignOnCluster {
     fn import_from(&mut self, other: &Self) {
         let users = query::users(&other.0.state, "", 10).expect("listed");
         let users = users.into_iter().map(|(name, row)| (name, UserRow { times: None, ..row })).collect();
-        assert_eq!(self.conflicts(ImportAccounts { revocations: None, users, groups: Vec::new() }), [""; 0]);
+        assert_eq!(
+            self.conflicts(ImportAccounts {
+                revocations: None,
+                users,
+                groups: Vec::new(),
+                ..ImportAccounts::default()
+            }),
+            [""; 0]
+        );
     }
 
     pub(super) fn enroll(&mut self, name: &str) -> u32 {

@@ -15,8 +15,13 @@ impl SignOnCluster {
         let group = |(name, row): (String, GroupRow)| (name, row.clone().with_history(&row.history()).expect("valid"));
         let users = query::users(state, "", 10).expect("listed").into_iter().map(user).collect();
         let groups = query::groups(state, "", 10).expect("listed").into_iter().map(group).collect();
-        self.conflicts(ImportAccounts { users: Vec::new(), groups: Vec::new(), revocations });
-        let import = ImportAccounts { users, groups, revocations: None };
+        self.conflicts(ImportAccounts {
+            users: Vec::new(),
+            groups: Vec::new(),
+            revocations,
+            ..ImportAccounts::default()
+        });
+        let import = ImportAccounts { users, groups, revocations: None, ..ImportAccounts::default() };
         let conflicts = self.conflicts(import.clone());
         let merged = query::users(&self.0.state, "", 10);
         assert_eq!(
@@ -103,6 +108,7 @@ fn change_from_the_future_is_refused() {
     primary.0.clock += HOUR;
     primary.run(set_disabled("ann", true)).expect("disabled");
     let users = query::users(&primary.0.state, "", 9).expect("listed");
-    let conflicts = standby.conflicts(ImportAccounts { users, groups: Vec::new(), revocations: None });
+    let conflicts =
+        standby.conflicts(ImportAccounts { users, groups: Vec::new(), revocations: None, ..ImportAccounts::default() });
     assert!(conflicts[0].contains("synchronize the clocks"), "{conflicts:?}");
 }

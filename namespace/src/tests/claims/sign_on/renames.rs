@@ -20,8 +20,10 @@ fn keys_and_logins_follow_a_rename() {
         user,
         key_pair: None,
         expires: None,
+        policy: None,
+        suspended: None,
     };
-    cluster.run(PutAccessKey { id: "KEY".to_owned(), row }).expect("stored");
+    cluster.run(PutAccessKey { id: "KEY".to_owned(), row, replaces: None }).expect("stored");
     cluster.run(rename("ann", "anna")).expect("renamed");
     let access_key = query::access_key(&cluster.0.state, AccessContext::SYSTEM, "KEY").expect("it exists");
     assert_eq!(access_key.row.user.as_deref(), Some("anna"));

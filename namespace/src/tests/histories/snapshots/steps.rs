@@ -335,6 +335,7 @@ impl SnapshotTestHistory {
                     attributes,
                     condition: None,
                     lock: None,
+                    origin: None,
                 };
                 self.send(Publish { publication })
             }
