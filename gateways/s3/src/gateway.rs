@@ -30,13 +30,12 @@ use crate::http::lenient::LenientRoute;
 use crate::http::metrics::S3Metrics;
 use crate::http::preflight::CorsHandler;
 use crate::http::server::S3Server;
+use crate::new_bucket::ROOT_MODE;
 use crate::protocol::document;
 use crate::self_check;
 use crate::service::OperationContext;
 use crate::settings::S3Settings;
 
-/// The mode of the bucket directory. Any user can create a bucket, and the sticky bit lets only its owner remove it.
-const ROOT_MODE: u32 = 0o1777;
 /// The maximum size of a signed chunk in bytes. A chunk is buffered until its signature is verified.
 const MAX_CHUNK_SIZE: usize = 16 << 20;
 
@@ -93,7 +92,7 @@ impl S3Gateway {
         let client = Client::connect(client::Config { user: superuser, ..config }).await?;
         let root = ensure_root(&client, &settings.root).await?;
         let identities = Identities::new(client.clone(), sealing_key.clone());
-        let buckets = Buckets::new(client.clone());
+        let buckets = Buckets::new(client.clone(), settings.compatibility);
         let region = settings.region.clone();
         let md5_etags = settings.md5_etags;
         let stop = CancellationToken::new();
@@ -176,7 +175,8 @@ fn two_pass_service(
     domains: impl Fn() -> Result<Option<MultiDomain>, Error>,
 ) -> Result<S3Service, Error> {
     let mut service = service_builder(context.clone(), authorizer.clone(), domains()?);
-    service.set_route(LenientRoute(service_builder(context.clone(), authorizer.clone(), domains()?).build()));
+    let second_pass = service_builder(context.clone(), authorizer.clone(), domains()?).build();
+    service.set_route(LenientRoute { second_pass, compatibility: context.buckets.compatibility() });
     Ok(service.build())
 }
 

@@ -4,22 +4,24 @@
 //!
 //! Invariants, cited by tests:
 //! 1. No operation runs before the request's signature is verified. The namenode checks permissions for the user of the
-//!    access key, or for the bucket's owner if the bucket's policy allows the request (`auth::access`).
+//!    access key, or for the bucket's owner if a policy allows the request (`auth::access`).
 //! 2. An object becomes visible atomically. An incomplete upload leaves nothing behind.
 //! 3. A precondition is evaluated atomically with the change that it guards.
 //! 4. A body that does not match its declared checksum, digest or length is not stored.
 //! 5. An unsupported feature fails with `NotImplemented` and is never silently ignored.
-//! 6. A temporary access key works only with its session token, and only for actions that its session policy allows.
+//! 6. A temporary access key works only with its session token. A key or a session with a policy works only for actions that it allows.
 //! 7. A customer key is never stored or logged. Under SSE-KMS and SSE-C, no digest of the content is stored in plaintext.
 //!
 //! The layers, from the bottom: `protocol`, `auth`, `operations`, `http` and `delivery`, `service`, `gateway`.
 
 mod auth;
 mod delivery;
+pub mod documents;
 #[doc(hidden)]
 pub mod fuzzing;
 mod gateway;
 mod http;
+mod new_bucket;
 mod operations;
 mod protocol;
 mod self_check;
@@ -29,6 +31,8 @@ mod settings;
 pub use auth::presign::{MAX_LIFETIME, Presign, PresignError};
 pub use gateway::{Error, S3Gateway};
 pub use http_listener::TlsSettings;
+pub use new_bucket::BucketPlace;
+pub use protocol::compatibility::Compatibility;
 pub use settings::S3Settings;
 
 /// The default directory of new buckets.

@@ -1,5 +1,6 @@
 //! The parts of the S3 protocol that need no cluster: errors, documents, digests, keys and stored properties.
 
+pub(crate) mod compatibility;
 pub(crate) mod condition;
 pub(crate) mod cors;
 pub(crate) mod dialect;
@@ -32,4 +33,4 @@ mod transitions;
 pub(crate) mod utf8_headers;
 pub(crate) mod version;
 pub(crate) mod xml;
-mod xml_check;
+pub(crate) mod xml_check;

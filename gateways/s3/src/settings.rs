@@ -8,6 +8,7 @@ use http_listener::{DescriptorUse, HttpLimits, Networks, TlsSettings};
 use serde::{Deserialize, Serialize};
 use types::ByteSize;
 
+use crate::protocol::compatibility::Compatibility;
 use crate::protocol::sts::request::MAX_CREDENTIAL_LIFETIME;
 
 /// The settings of a gateway. Every field has a default; unknown keys are refused.
@@ -28,6 +29,8 @@ pub struct S3Settings {
     pub domains: Vec<String>,
     /// The region that `GetBucketLocation` returns.
     pub region: String,
+    /// The store that the gateway follows where Amazon and MinIO differ.
+    pub compatibility: Compatibility,
     /// Whether the etag of an object is the MD5 of its content, as with S3. It costs 2 s of CPU for each GiB that is put.
     pub md5_etags: bool,
     /// The time after which a connection without traffic is closed.
@@ -99,6 +102,7 @@ impl Default for S3Settings {
             root: crate::DEFAULT_ROOT.to_owned(),
             domains: Vec::new(),
             region: "us-east-1".to_owned(),
+            compatibility: Compatibility::default(),
             md5_etags: true,
             idle_timeout: Duration::from_secs(120),
             header_timeout: Duration::from_secs(10),

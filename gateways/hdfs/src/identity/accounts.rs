@@ -95,6 +95,9 @@ impl Accounts {
         if account.disabled {
             return Err(ExceptionClass::AccessControl.with(format!("the user {name} is disabled")));
         }
+        if account.is_s3_only() {
+            return Err(ExceptionClass::AccessControl.with(format!("the user {name} may only use S3")));
+        }
         let sign_on = SignOnState::from(&account);
         Ok((account.user, Some(sign_on)))
     }

@@ -1,12 +1,11 @@
 //! Authorization: decides whether a request runs as its signer, runs as the bucket's owner, or is denied.
 //!
-//! 1. A denial in a policy applies to every user, except that the owner can always read, change and remove the policy
-//!    itself.
-//! 2. An anonymous request runs only if a policy or an ACL allows it.
-//! 3. A request that a policy or an ACL allows runs with the permissions of the bucket's owner. Any other request runs
-//!    with the permissions of its signer.
-//! 4. A session policy only restricts: it is evaluated first, and must allow every action. Operations reach the cluster
-//!    through an [`S3Caller`], which cannot be created without a [`SessionPolicyPermit`].
+//! 1. A denial in the policy of the bucket, the user or its groups applies to every user, except that the policy of a bucket never keeps
+//!    its owner from reading, changing and removing it.
+//! 2. An anonymous request, and one of a user that is limited to S3, runs only if these policies or an ACL allow it.
+//! 3. A request that they allow runs with the permissions of the bucket's owner. Any other request runs with those of its signer.
+//! 4. The policy of a key or a session only restricts: it is evaluated first, and must allow every action. Operations reach the cluster
+//!    through an [`S3Caller`], which cannot be created without a [`SignerPermit`].
 
 use std::sync::Arc;
 
@@ -18,9 +17,8 @@ use types::{Code, InodeId};
 use crate::auth::acl::{self, CannedAcl};
 use crate::auth::buckets::{BucketPolicy, Buckets, CachedBucket};
 use crate::auth::identity::KeyIdentity;
-use crate::auth::policy::{ActionModifiers, PolicyDecision, PolicyRequester, RequestFacts, actions};
+use crate::auth::policy::{ActionModifiers, Policy, PolicyDecision, PolicyRequester, RequestFacts, actions};
 use crate::auth::request_facts::VERSION_ID;
-use crate::auth::session::{SessionPolicyPermit, StsSession};
 use crate::auth::{encryption_facts, snapshot};
 use crate::protocol::{failure, tagging, version};
 
@@ -42,9 +40,13 @@ pub(crate) struct S3Caller {
     may_see_missing_keys: bool,
     /// The object whose tags or ACL were used to authorize the request. An object that replaces it may be private.
     authorized_inode: Option<InodeId>,
-    access: Arc<AccessRequest>,
-    _permit: SessionPolicyPermit,
+    pub(super) access: Arc<AccessRequest>,
+    _permit: SignerPermit,
 }
+
+/// The proof that neither the policy of the key nor that of the session forbids a request.
+#[derive(Debug, Clone)]
+pub(super) struct SignerPermit(());
 
 /// An authenticated request with actions that are not authorized yet, for example because its body names their keys.
 #[derive(Debug, Clone)]
@@ -67,6 +69,10 @@ impl PendingAccess {
     pub(crate) async fn authorize(&self, actions: &[String], bucket: &str, key: &str) -> S3Result<S3Caller> {
         let cached_bucket = self.0.buckets.find(bucket).await?;
         AccessRequest::caller(&self.0, &cached_bucket, actions, (bucket, Some(key))).await
+    }
+
+    pub(crate) fn buckets(&self) -> &Buckets {
+        &self.0.buckets
     }
 
     /// Returns a copy whose decisions concern a version other than the one in the request's query.
@@ -117,7 +123,8 @@ impl S3Caller {
             return Ok(CannedAcl::Owner);
         }
         let bucket = self.access.buckets.find(bucket).await?;
-        let canned_acl = requested_acl.check(bucket.ownership)?;
+        let canned_acl =
+            requested_acl.under(self.buckets().compatibility(), bucket.ownership).check(bucket.ownership)?;
         bucket.check_acl_allowed(canned_acl)?;
         Ok(canned_acl)
     }
@@ -148,7 +155,7 @@ impl S3Caller {
 }
 
 impl AccessRequest {
-    fn requester(&self) -> PolicyRequester {
+    pub(super) fn requester(&self) -> PolicyRequester {
         self.identity.as_ref().map_or(PolicyRequester::Anonymous, |identity| PolicyRequester::User(identity.user.uid))
     }
 
@@ -156,34 +163,91 @@ impl AccessRequest {
         self.identity.as_ref().is_some_and(|identity| [0, bucket.owner.uid].contains(&identity.user.uid))
     }
 
-    fn session(&self) -> Option<&StsSession> {
-        self.identity.as_ref()?.session.as_deref()
+    pub(super) fn is_s3_only(&self) -> bool {
+        self.identity.as_ref().is_some_and(|identity| identity.rights.s3_only)
+    }
+
+    fn account_policy(&self) -> Option<&Policy> {
+        self.identity.as_ref()?.rights.account.as_ref()
+    }
+
+    /// Returns all policies that take part in a decision about a bucket.
+    fn policies<'a>(&'a self, bucket: &'a CachedBucket) -> impl Iterator<Item = &'a Policy> {
+        let of_bucket = match &bucket.policy {
+            BucketPolicy::Known { policy, .. } => Some(policy),
+            BucketPolicy::Absent | BucketPolicy::Unreadable => None,
+        };
+        let restrictions = self.identity.iter().flat_map(KeyIdentity::restrictions).map(|(_, policy)| policy);
+        of_bucket.into_iter().chain(self.account_policy()).chain(restrictions)
     }
 
     /// Returns whether a policy for this request tests the headers of SSE-S3 or SSE-KMS.
     pub(super) fn needs_encryption(&self, bucket: &CachedBucket) -> bool {
-        matches!(&bucket.policy, BucketPolicy::Known { policy, .. } if policy.needs_encryption())
-            || self.session().is_some_and(StsSession::needs_encryption)
+        self.policies(bucket).any(Policy::needs_encryption)
     }
 
-    pub(super) fn permit(
+    /// Fails with `AccessDenied` if the key or the session has a policy that does not allow all of `actions` on `resource`.
+    pub(super) fn permit(&self, actions: &[String], resource: &str, facts: &RequestFacts) -> S3Result<SignerPermit> {
+        for (kind, policy) in self.identity.iter().flat_map(KeyIdentity::restrictions) {
+            if snapshot::decide(policy, self.requester(), actions, resource, facts) != PolicyDecision::Allowed {
+                return Err(denied(format!("The {kind} does not allow {} on this resource.", actions.join(" and "))));
+            }
+        }
+        Ok(SignerPermit(()))
+    }
+
+    /// Returns the decision of the policies of the user and its groups.
+    pub(super) fn decide_for_account(
         &self,
         actions: &[String],
         resource: &str,
         facts: &RequestFacts,
-    ) -> S3Result<SessionPolicyPermit> {
-        SessionPolicyPermit::request(self.session(), self.requester(), actions, resource, facts)
+    ) -> PolicyDecision {
+        let decide = |policy| snapshot::decide(policy, self.requester(), actions, resource, facts);
+        self.account_policy().map_or(PolicyDecision::NoMatch, decide)
+    }
+
+    /// Authorizes actions on a bucket that does not exist yet, and returns the signer, who will own it.
+    pub(super) fn creator(access: &Arc<Self>, actions: &[String], name: &str) -> S3Result<S3Caller> {
+        let permit = access.permit(actions, name, &access.facts)?;
+        match access.decide_for_account(actions, name, &access.facts) {
+            PolicyDecision::Denied => Err(S3Error::new(S3ErrorCode::AccessDenied)),
+            PolicyDecision::Allowed => Self::signer(access, permit),
+            PolicyDecision::NoMatch => Self::fall_back(access, permit, actions),
+        }
+    }
+
+    /// Returns the signer for a listing of buckets, which [`S3Caller::visible_buckets`] then filters.
+    pub(super) fn lister(access: &Arc<Self>, actions: &[String]) -> S3Result<S3Caller> {
+        let facts = &access.facts;
+        let is_denied =
+            |policy| snapshot::decide(policy, access.requester(), actions, "", facts) == PolicyDecision::Denied;
+        let identity = access.identity.as_ref().ok_or_else(|| S3Error::new(S3ErrorCode::AccessDenied))?;
+        if identity.rights.key.iter().chain(&identity.rights.account).any(is_denied) {
+            return Err(S3Error::new(S3ErrorCode::AccessDenied));
+        }
+        // A key without this action still sees the buckets that it may list. It has no session.
+        let permit = if identity.is_restricted() { SignerPermit(()) } else { access.permit(actions, "", facts)? };
+        Self::signer(access, permit)
+    }
+
+    /// Returns the signer for actions that no policy has allowed, so that file permissions decide (invariant 2).
+    fn fall_back(access: &Arc<Self>, permit: SignerPermit, actions: &[String]) -> S3Result<S3Caller> {
+        if access.is_s3_only() {
+            return Err(denied(format!("No policy allows {} on this resource.", actions.join(" and "))));
+        }
+        Self::signer(access, permit)
     }
 
     /// Returns a caller with the signer's own permissions. Fails with `AccessDenied` for an anonymous request.
-    pub(super) fn signer(access: &Arc<Self>, permit: SessionPolicyPermit) -> S3Result<S3Caller> {
+    fn signer(access: &Arc<Self>, permit: SignerPermit) -> S3Result<S3Caller> {
         let identity = access.identity.clone().ok_or_else(|| S3Error::new(S3ErrorCode::AccessDenied))?;
         let KeyIdentity { user, objects, .. } = identity;
         let access = Arc::clone(access);
         Ok(S3Caller { user, objects, may_see_missing_keys: true, authorized_inode: None, access, _permit: permit })
     }
 
-    /// Evaluates the session policy, the bucket's policy and its ACLs, and returns the principal that performs `actions`.
+    /// Evaluates all policies and the ACLs of the bucket, and returns the principal that performs `actions`.
     pub(super) async fn caller(
         access: &Arc<Self>,
         bucket: &CachedBucket,
@@ -191,9 +255,8 @@ impl AccessRequest {
         (name, key): (&str, Option<&str>),
     ) -> S3Result<S3Caller> {
         let resource = key.map_or_else(|| name.to_owned(), |key| format!("{name}/{key}"));
-        let is_owner = access.is_owner(bucket);
-        let needs_tags = matches!(&bucket.policy, BucketPolicy::Known { policy, .. } if policy.needs_tags())
-            || access.session().is_some_and(StsSession::needs_tags);
+        let is_owner = access.is_owner(bucket) && !access.is_s3_only();
+        let needs_tags = access.policies(bucket).any(Policy::needs_tags);
         let is_read = actions.iter().all(|action| OBJECT_READ_ACTIONS.contains(&action.as_str()));
         // As in S3, existing tags are ignored for actions that replace or delete the object.
         let write_actions = ["s3:PutObject", "s3:DeleteObject", "s3:DeleteObjectVersion"];
@@ -217,10 +280,15 @@ impl AccessRequest {
         }
         snapshot::check_writable(&access.buckets, bucket, actions, key.unwrap_or_default()).await?;
         if is_owner {
-            return Ok(S3Caller { authorized_inode: object, ..Self::signer(access, permit)? });
+            let mut caller = S3Caller { authorized_inode: object, ..Self::signer(access, permit)? };
+            // Requests that a policy allows could not write to the directories that the superuser creates in its own name.
+            if caller.user.uid != bucket.owner.uid && key.is_some() && access.buckets.compatibility().is_minio() {
+                (caller.user, caller.objects) = (bucket.owner.clone(), bucket.objects.clone());
+            }
+            return Ok(caller);
         }
         let list_actions = ["s3:ListBucket".to_owned()];
-        let mut is_allowed = decision == PolicyDecision::Allowed && !bucket.is_restricted();
+        let mut is_allowed = decision == PolicyDecision::Allowed;
         if !is_allowed && key.is_none() {
             is_allowed = access.may_list(bucket, actions);
         } else if let Some(object) = object.filter(|_| !is_allowed && is_read && bucket.acls_enabled()) {
@@ -231,16 +299,17 @@ impl AccessRequest {
             return Err(S3Error::new(S3ErrorCode::NoSuchKey));
         }
         if !is_allowed {
-            return Ok(S3Caller { authorized_inode: object, ..Self::signer(access, permit)? });
+            return Ok(S3Caller { authorized_inode: object, ..Self::fall_back(access, permit, actions)? });
         }
         // As in S3, the permission to list is evaluated with the key as the prefix.
         let prefix = key.map(|key| ("prefix".to_owned(), key.to_owned()));
         let facts = RequestFacts { query: prefix.into_iter().collect(), ..facts };
-        let may_see_missing_keys = match access.decide(bucket, &list_actions, name, &facts) {
-            PolicyDecision::Allowed => true,
-            PolicyDecision::Denied => false,
-            PolicyDecision::NoMatch => access.may_list(bucket, &list_actions),
-        };
+        let may_see_missing_keys = access.buckets.compatibility().is_minio()
+            || match access.decide(bucket, &list_actions, name, &facts) {
+                PolicyDecision::Allowed => true,
+                PolicyDecision::Denied => false,
+                PolicyDecision::NoMatch => access.may_list(bucket, &list_actions),
+            };
         let user = bucket.owner.clone();
         let objects = bucket.objects.clone();
         let access = Arc::clone(access);
@@ -264,6 +333,7 @@ impl AccessRequest {
         is_listing && bucket.acls_enabled() && bucket.canned_acl.allows_read(self.identity.is_some())
     }
 
+    /// Returns the joint decision of the policies of the bucket and of the account (invariant 1).
     fn decide(
         &self,
         bucket: &CachedBucket,
@@ -273,13 +343,25 @@ impl AccessRequest {
     ) -> PolicyDecision {
         let is_policy_admin =
             |action: &String| POLICY_ADMIN_ACTIONS.iter().any(|name| action.strip_prefix("s3:") == Some(name));
-        if self.is_owner(bucket) && actions.iter().all(is_policy_admin) {
-            return PolicyDecision::NoMatch;
-        }
-        match &bucket.policy {
+        let is_exempt = self.is_owner(bucket) && actions.iter().all(is_policy_admin);
+        let of_bucket = |action: &[String]| match &bucket.policy {
+            _ if is_exempt => PolicyDecision::NoMatch,
             BucketPolicy::Absent => PolicyDecision::NoMatch,
-            BucketPolicy::Known { policy, .. } => snapshot::decide(policy, self.requester(), actions, resource, facts),
             BucketPolicy::Unreadable => PolicyDecision::Denied,
-        }
+            BucketPolicy::Known { policy, .. } => {
+                match snapshot::decide(policy, self.requester(), action, resource, facts) {
+                    PolicyDecision::Allowed if bucket.is_restricted() => PolicyDecision::NoMatch,
+                    decision => decision,
+                }
+            }
+        };
+        // Each action may be allowed by another policy.
+        let decisions =
+            actions.chunks(1).map(|action| of_bucket(action).or(self.decide_for_account(action, resource, facts)));
+        decisions.reduce(PolicyDecision::and).unwrap_or(PolicyDecision::NoMatch)
     }
+}
+
+fn denied(message: String) -> S3Error {
+    S3Error::with_message(S3ErrorCode::AccessDenied, message)
 }

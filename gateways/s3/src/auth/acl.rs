@@ -7,6 +7,7 @@ use s3s::dto::{AccessControlPolicy, Grant, Grantee, ObjectOwnership, Permission,
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use types::InodeId;
 
+use crate::protocol::compatibility::Compatibility;
 use crate::protocol::dto::owner;
 use crate::protocol::failure;
 
@@ -170,6 +171,12 @@ pub(crate) struct RequestedAcl<'a> {
 }
 
 impl RequestedAcl<'_> {
+    /// Returns the request without a canned ACL that the gateway accepts and ignores.
+    pub(crate) fn under(self, compatibility: Compatibility, ownership: OwnershipMode) -> Self {
+        let is_ignored = compatibility.is_minio() && ownership == OwnershipMode::Enforced;
+        Self { canned: self.canned.filter(|_| !is_ignored), ..self }
+    }
+
     /// Returns the requested ACL. Fails if it is unsupported, or if it is not private and the bucket has ACLs disabled.
     pub(crate) fn check(self, ownership: OwnershipMode) -> S3Result<CannedAcl> {
         let canned_acl = self.canned.map_or(Some(CannedAcl::Owner), CannedAcl::from_name).filter(|_| !self.has_grants);

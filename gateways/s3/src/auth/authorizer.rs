@@ -11,6 +11,7 @@ use s3s::dto::{
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Result};
 
 use crate::auth::access::{AccessRequest, PendingAccess, S3Caller, SourceReader};
+use crate::auth::acl::OwnershipMode;
 use crate::auth::buckets::{BucketPolicy, Buckets, CachedBucket};
 use crate::auth::encryption_facts;
 use crate::auth::identity::Identities;
@@ -44,10 +45,11 @@ impl S3Access for S3Authorizer {
         event_hold::refuse(context.headers().keys().any(|name| event_hold::is_field(name.as_str())))
     }
 
-    /// Requires that a session policy also allows the settings that are requested for the new bucket.
+    /// Requires that the policies of the signer also allow the settings that are requested for the new bucket.
     async fn create_bucket(&self, request: &mut S3Request<CreateBucketInput>) -> S3Result<()> {
         let input = &request.input;
-        let has_acl = input.acl.as_ref().is_some_and(|acl| acl.as_str() != "private");
+        let ignores_acl = self.buckets.compatibility().is_minio() && input.object_ownership.is_none();
+        let has_acl = input.acl.as_ref().is_some_and(|acl| acl.as_str() != "private") && !ignores_acl;
         let has_lock = input.object_lock_enabled_for_bucket == Some(true);
         let tags = input.create_bucket_configuration.as_ref().and_then(|configuration| configuration.tags.as_ref());
         let settings = [
@@ -59,8 +61,10 @@ impl S3Access for S3Authorizer {
         ];
         let actions: Vec<_> =
             settings.iter().filter(|(_, is_set)| *is_set).map(|(name, _)| (*name).to_owned()).collect();
-        let PendingAccess(access) = caller_of(request)?.further_access();
-        access.permit(&actions, &input.bucket, &access.facts).map(drop)
+        if actions.is_empty() {
+            return Ok(());
+        }
+        AccessRequest::creator(&caller_of(request)?.access, &actions, &input.bucket).map(drop)
     }
 
     /// `s3s` converts the overrides to headers directly after this hook.
@@ -90,6 +94,7 @@ impl S3Access for S3Authorizer {
     async fn post_object(&self, request: &mut S3Request<PostObjectInput>) -> S3Result<()> {
         let fields: FormFields = request.extensions.remove().unwrap_or_default();
         event_hold::refuse(fields.has_event_hold)?;
+        request.input.key = self.buckets.compatibility().key(&request.input.key).to_owned();
         request.input.tagging = fields.tags.or(request.input.tagging.take());
         request.input.acl = fields.acl.map(Into::into).or(request.input.acl.take());
         let PostObjectInput { bucket, key, tagging, acl, success_action_status, .. } = &request.input;
@@ -115,6 +120,7 @@ impl S3Access for S3Authorizer {
             legal_hold,
             ..ActionModifiers::default()
         };
+        let modifiers = self.required(modifiers, &*self.buckets.find(bucket).await?);
         let tags = tagging::new_tags(tagging.as_deref())?;
         let access = pending_access_of(request)?.with_facts(|facts| {
             facts.new_tags = tags;
@@ -205,6 +211,14 @@ fn check_owner(bucket: &CachedBucket, expected_owner: &str) -> S3Result<()> {
 }
 
 impl S3Authorizer {
+    /// Returns the modifiers that need an action of their own. MinIO requires none for the tags of a new object, and has no ACLs.
+    fn required(&self, modifiers: ActionModifiers, bucket: &CachedBucket) -> ActionModifiers {
+        if !self.buckets.compatibility().is_minio() {
+            return modifiers;
+        }
+        ActionModifiers { tags: false, acl: modifiers.acl && bucket.ownership != OwnershipMode::Enforced, ..modifiers }
+    }
+
     /// Identifies the signer of a request, and collects the facts for policies.
     async fn authenticate(
         &self,
@@ -243,11 +257,15 @@ impl S3Authorizer {
         details.record(context.s3_op().name(), context.s3_path());
         let mut access = Arc::new(self.authenticate(context, &details).await?);
         let operation = context.s3_op().name();
-        let actions = actions(operation, modifiers(context, &access.facts));
+        let modifiers = modifiers(context, &access.facts);
         let (name, key) = match (operation, context.s3_path().get_bucket_name()) {
             ("CreateBucket", name) | (_, name @ None) => {
-                let permit = access.permit(&actions, name.unwrap_or_default(), &access.facts)?;
-                context.extensions_mut().insert(AccessRequest::signer(&access, permit)?);
+                let actions = actions(operation, modifiers);
+                let caller = match operation {
+                    "ListBuckets" => AccessRequest::lister(&access, &actions)?,
+                    _ => AccessRequest::creator(&access, &actions, name.unwrap_or_default())?,
+                };
+                context.extensions_mut().insert(caller);
                 return Ok(());
             }
             (_, Some(name)) => (name, context.s3_path().get_object_key()),
@@ -274,6 +292,7 @@ impl S3Authorizer {
                 context.extensions_mut().insert(PendingAccess(access));
             }
             _ => {
+                let actions = actions(operation, self.required(modifiers, &bucket));
                 let caller = AccessRequest::caller(&access, &bucket, &actions, (name, key)).await?;
                 context.extensions_mut().insert(caller);
             }

@@ -15,6 +15,7 @@ use crate::auth::acl::{CannedAcl, OwnershipMode};
 use crate::auth::bucket_encryption::{BucketEncryption, blocks_customer_keys};
 use crate::auth::policy::{Policy, PolicyRecord};
 use crate::auth::public_access::PublicAccessBlock;
+use crate::protocol::compatibility::Compatibility;
 use crate::protocol::cors::CorsRules;
 use crate::protocol::failure;
 
@@ -86,6 +87,7 @@ struct BucketsInner {
     client: Client,
     cache: LookupCache<String, Arc<CachedBucket>>,
     classes: ClassCache,
+    compatibility: Compatibility,
 }
 
 impl fmt::Debug for Buckets {
@@ -95,10 +97,11 @@ impl fmt::Debug for Buckets {
 }
 
 impl Buckets {
-    pub(crate) fn new(client: Client) -> Self {
+    pub(crate) fn new(client: Client, compatibility: Compatibility) -> Self {
         Self(Arc::new(BucketsInner {
             classes: ClassCache::new(client.admin()),
             client,
+            compatibility,
             cache: LookupCache::new(|_| CACHE_TTL),
         }))
     }
@@ -106,6 +109,10 @@ impl Buckets {
     /// Returns the superuser's client, for operations of the gateway itself.
     pub(crate) fn superuser(&self) -> &Client {
         &self.0.client
+    }
+
+    pub(crate) fn compatibility(&self) -> Compatibility {
+        self.0.compatibility
     }
 
     pub(crate) fn classes(&self) -> &ClassCache {

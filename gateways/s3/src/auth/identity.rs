@@ -5,13 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access_keys::{SealingKey, is_temporary};
-use client::objects::Objects;
+use client::objects::{AccessKeyDetails, Objects};
 use client::{Client, User};
 use lookup_cache::LookupCache;
 use s3s::auth::{S3Auth, SecretKey};
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use types::{Code, Timestamp};
 
+use crate::auth::policy::Policy;
+use crate::auth::rights::SignerRights;
 use crate::auth::session::{StsSession, StsSessions};
 use crate::auth::session_token::Incarnation;
 use crate::protocol::failure;
@@ -35,6 +37,27 @@ pub(crate) struct KeyIdentity {
     pub(crate) objects: Objects,
     /// The session, if the key is temporary.
     pub(crate) session: Option<Arc<StsSession>>,
+    pub(super) rights: Arc<SignerRights>,
+}
+
+impl KeyIdentity {
+    /// Returns whether the key has a policy, so that only S3 operations may accept it.
+    pub(crate) fn is_restricted(&self) -> bool {
+        self.rights.key.is_some()
+    }
+
+    pub(crate) fn is_limited_to_s3(&self) -> bool {
+        self.is_restricted() || self.rights.s3_only
+    }
+
+    /// Returns the policies that must all allow a request: those of the key and of the session.
+    pub(super) fn restrictions(&self) -> impl Iterator<Item = (&'static str, &Policy)> {
+        let session = self.session.as_ref().and_then(|session| session.policy.as_ref());
+        let key = self.rights.key.as_ref();
+        key.map(|policy| ("policy of the key", policy))
+            .into_iter()
+            .chain(session.map(|policy| ("session policy", policy)))
+    }
 }
 
 /// An enabled access key of the replicated state.
@@ -154,9 +177,9 @@ impl Identities {
     }
 
     async fn read_key(&self, id: &str) -> S3Result<Option<Arc<PermanentKey>>> {
-        let key = match self.0.client.objects().access_key(id).await {
-            Ok(key) if key.disabled => return Ok(None),
-            Ok(key) => key,
+        let AccessKeyDetails { key, policy, rights, .. } = match self.0.client.objects().access_key_details(id).await {
+            Ok(details) if details.key.disabled => return Ok(None),
+            Ok(details) => details,
             Err(error) if matches!(error.code(), Code::NotFound | Code::InvalidArgument) => return Ok(None),
             Err(error) => return Err(failure::to_s3(error)),
         };
@@ -165,7 +188,7 @@ impl Identities {
             S3Error::new(S3ErrorCode::InternalError)
         })?;
         let secret = SecretKey::from(secret.as_str());
-        let identity = self.identity(key.user, key.name);
+        let identity = self.identity(key.user, key.name, SignerRights::parse(&rights, policy.as_deref()));
         Ok(Some(Arc::new(PermanentKey { secret, identity, created: key.created })))
     }
 
@@ -175,16 +198,19 @@ impl Identities {
     }
 
     async fn read_user(&self, name: &str) -> S3Result<Option<Arc<EnabledUser>>> {
-        let account = self.0.client.account(name).await.map_err(failure::to_s3)?;
-        Ok(account.filter(|account| !account.disabled).map(|account| {
+        let found = self.0.client.account_with_rights(name).await.map_err(failure::to_s3)?;
+        Ok(found.filter(|(account, _)| !account.disabled).map(|(account, rights)| {
             let epoch = account.epoch();
-            let identity = self.identity(account.user, Some(account.name));
+            let identity = self.identity(account.user, Some(account.name), SignerRights::parse(&rights, None));
             Arc::new(EnabledUser { identity, epoch })
         }))
     }
 
-    fn identity(&self, user: User, name: Option<String>) -> KeyIdentity {
-        KeyIdentity { objects: self.0.client.as_user(user.clone()).objects(), user, name, session: None }
+    fn identity(&self, user: User, name: Option<String>, rights: SignerRights) -> KeyIdentity {
+        let client = &self.0.client;
+        // The namenodes refuse all requests of a user that is limited to S3, except those of a proxy.
+        let client = if rights.s3_only { client.as_proxy_of(user.clone()) } else { client.as_user(user.clone()) };
+        KeyIdentity { objects: client.objects(), user, name, session: None, rights: Arc::new(rights) }
     }
 }
 

@@ -1,4 +1,4 @@
-//! The sessions of temporary credentials: issues their tokens, opens them through a cache, and applies their policies.
+//! The sessions of temporary credentials: issues their tokens, and opens them through a cache.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,9 +9,8 @@ use nonpoison::Mutex;
 use s3s::auth::SecretKey;
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
-use crate::auth::policy::{Policy, PolicyDecision, PolicyRequester, RequestFacts};
+use crate::auth::policy::Policy;
 use crate::auth::session_token::SessionTokenClaims;
-use crate::auth::snapshot;
 use crate::protocol::presented_token::PresentedToken;
 use crate::protocol::request_details::SessionLabels;
 use crate::protocol::sts::error::StsError;
@@ -26,46 +25,13 @@ const CACHE_CAPACITY: usize = 2 << 20;
 pub(crate) struct StsSession {
     pub(crate) claims: SessionTokenClaims,
     pub(crate) labels: Arc<SessionLabels>,
-    policy: Option<Policy>,
+    pub(super) policy: Option<Policy>,
 }
 
 impl StsSession {
     pub(crate) fn has_expired(&self) -> bool {
         // Credentials from a gateway whose clock was far ahead would otherwise last until that date.
         !(1..=2 * MAX_CREDENTIAL_LIFETIME.as_secs()).contains(&self.claims.expires.saturating_sub(unix_seconds()))
-    }
-
-    /// Returns whether the session policy depends on the existing tags of an object.
-    pub(crate) fn needs_tags(&self) -> bool {
-        self.policy.as_ref().is_some_and(Policy::needs_tags)
-    }
-
-    pub(crate) fn needs_encryption(&self) -> bool {
-        self.policy.as_ref().is_some_and(Policy::needs_encryption)
-    }
-}
-
-/// The proof that no session policy forbids a request. An operation cannot get a principal without one.
-#[derive(Debug, Clone)]
-pub(crate) struct SessionPolicyPermit(());
-
-impl SessionPolicyPermit {
-    /// Fails with `AccessDenied` if the session has a policy that does not allow all of `actions` on `resource`.
-    pub(crate) fn request(
-        session: Option<&StsSession>,
-        requester: PolicyRequester,
-        actions: &[String],
-        resource: &str,
-        facts: &RequestFacts,
-    ) -> S3Result<Self> {
-        let policy = session.and_then(|session| session.policy.as_ref());
-        match policy.map(|policy| snapshot::decide(policy, requester, actions, resource, facts)) {
-            None | Some(PolicyDecision::Allowed) => Ok(Self(())),
-            Some(PolicyDecision::Denied | PolicyDecision::NoMatch) => {
-                let message = format!("The session policy does not allow {} on this resource.", actions.join(" and "));
-                Err(S3Error::with_message(S3ErrorCode::AccessDenied, message))
-            }
-        }
     }
 }
 

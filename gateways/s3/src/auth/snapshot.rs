@@ -39,11 +39,7 @@ pub(super) fn decide(
 ) -> PolicyDecision {
     let literal = policy.decide(requester, actions, resource, facts);
     let Some((resource, facts)) = without_snapshot(resource, facts) else { return literal };
-    match (literal, policy.decide(requester, actions, &resource, &facts)) {
-        (PolicyDecision::Denied, _) | (_, PolicyDecision::Denied) => PolicyDecision::Denied,
-        (PolicyDecision::Allowed, PolicyDecision::Allowed) => PolicyDecision::Allowed,
-        (PolicyDecision::NoMatch, _) | (_, PolicyDecision::NoMatch) => PolicyDecision::NoMatch,
-    }
+    literal.and(policy.decide(requester, actions, &resource, &facts))
 }
 
 /// Removes the snapshot from the key, the listing prefix and the copy source. Returns `None` if none of them has one.

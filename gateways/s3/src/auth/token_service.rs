@@ -82,6 +82,10 @@ impl TokenService {
 
     async fn assume_role(&self, call: &StsCall<'_>, parameters: StsParameters) -> Result<String, StsError> {
         let StsSigner { identity, key } = self.signer(call).await?;
+        // The session would act as the user, without the policy of the key.
+        if identity.is_restricted() {
+            return Err(StsError::AccessDenied("a key with a policy cannot call AssumeRole".to_owned()));
+        }
         let mut claims = SessionTokenClaims { is_assumed: true, ..self.new_claims(parameters.into_terms()?)? };
         match identity.session.as_ref().map(|session| &session.claims) {
             Some(parent) if parent.is_assumed || parent.policy.is_some() => {

@@ -3,7 +3,7 @@
 //! - reads with headers that HTTP lets a server ignore: an invalid range, multiple ranges, or an invalid date;
 //! - URLs with [headers in their query](crate::protocol::query_headers);
 //! - [headers in UTF-8](crate::protocol::utf8_headers);
-//! - the [spellings of MinIO](crate::protocol::dialect).
+//! - the [spellings of MinIO](crate::protocol::dialect), and its [keys](Compatibility::key).
 //!
 //! They cannot be rewritten beforehand, because the signature covers them. They therefore pass through `s3s` twice: once to verify
 //! the signature, and once in their standard form to run the operation.
@@ -20,11 +20,27 @@ use s3s::{Body, BodySizeLimitExceeded, S3Error, S3ErrorCode, S3Request, S3Respon
 use crate::auth::signature::{self, VerifiedSigner};
 use crate::http::addressing::HostBucket;
 use crate::http::exchange::strip_credentials;
+use crate::protocol::compatibility::Compatibility;
 use crate::protocol::utf8_headers::Utf8Headers;
 use crate::protocol::{dialect, document, form, query_headers};
 
+const COPY_SOURCE: &str = "x-amz-copy-source";
+
 /// Rewrites a verified request, removes its signature, and passes it to the inner service.
-pub(crate) struct LenientRoute(pub(crate) S3Service);
+pub(crate) struct LenientRoute {
+    pub(crate) second_pass: S3Service,
+    pub(crate) compatibility: Compatibility,
+}
+
+impl LenientRoute {
+    fn rewritten_path(&self, uri: &Uri, extensions: &Extensions) -> Option<String> {
+        self.compatibility.path(uri.path(), extensions.get::<HostBucket>().is_some())
+    }
+
+    fn rewritten_source(&self, headers: &HeaderMap) -> Option<String> {
+        self.compatibility.path(headers.get(COPY_SOURCE)?.to_str().ok()?, false)
+    }
+}
 
 #[async_trait::async_trait]
 impl S3Route for LenientRoute {
@@ -34,6 +50,8 @@ impl S3Route for LenientRoute {
             || Utf8Headers::find(method, uri, headers).is_some()
             || dialect::standard_target(method, uri, extensions.get::<HostBucket>().is_some()).is_some()
             || has_readable_document(method, uri, headers)
+            || self.rewritten_path(uri, extensions).is_some()
+            || self.rewritten_source(headers).is_some()
     }
 
     /// Allows every request, because the second pass authorizes it.
@@ -67,6 +85,12 @@ impl S3Route for LenientRoute {
         if let Some(target) = dialect::standard_target(&method, &uri, extensions.get::<HostBucket>().is_some()) {
             uri = target.parse().map_err(S3Error::internal_error)?;
         }
+        if let Some(path) = self.rewritten_path(&uri, &extensions) {
+            uri = format!("{path}?{}", uri.query().unwrap_or_default()).parse().map_err(S3Error::internal_error)?;
+        }
+        if let Some(source) = self.rewritten_source(&headers) {
+            headers.insert(COPY_SOURCE, source.parse().map_err(S3Error::internal_error)?);
+        }
         // Only this pass decodes the body, and so only it finds the checksum at its end.
         if let Some(trailing_headers) = trailing_headers {
             extensions.insert(trailing_headers);
@@ -78,7 +102,7 @@ impl S3Route for LenientRoute {
         *inner_request.uri_mut() = strip_credentials(&uri).parse().map_err(S3Error::internal_error)?;
         *inner_request.headers_mut() = headers;
         *inner_request.extensions_mut() = extensions;
-        let (head, body) = self.0.call(inner_request).await.map_err(S3Error::internal_error)?.into_parts();
+        let (head, body) = self.second_pass.call(inner_request).await.map_err(S3Error::internal_error)?.into_parts();
         let mut response = S3Response::with_status(body, head.status);
         response.headers = head.headers;
         response.extensions = head.extensions;

@@ -1,11 +1,14 @@
 //! CORS in the server: preflight requests, and the CORS headers of ordinary responses.
 
+use std::borrow::Cow;
+
 use http::header::{ACCESS_CONTROL_REQUEST_HEADERS, ACCESS_CONTROL_REQUEST_METHOD, ORIGIN};
 use http::{HeaderMap, HeaderName, Request, StatusCode};
 use s3s::{Body, S3Error, S3ErrorCode, S3Result};
 
-use crate::auth::buckets::Buckets;
+use crate::auth::buckets::{Buckets, CachedBucket};
 use crate::http::addressing::HostBucket;
+use crate::protocol::cors::CorsRules;
 use crate::protocol::failure;
 use crate::protocol::failure::respond;
 
@@ -34,8 +37,13 @@ impl CorsHandler {
     /// the browser hides the response from the page.
     pub(crate) async fn headers(&self, cors: &CorsRequest) -> HeaderMap {
         let bucket = self.buckets.find(&cors.bucket).await.ok();
-        let rules = bucket.as_ref().and_then(|bucket| bucket.cors.as_ref());
+        let rules = bucket.as_ref().and_then(|bucket| self.rules_of(bucket));
         rules.and_then(|rules| rules.response_headers(&cors.origin, &cors.method, &[])).unwrap_or_default()
+    }
+
+    fn rules_of<'a>(&self, bucket: &'a CachedBucket) -> Option<Cow<'a, CorsRules>> {
+        let default = || self.buckets.compatibility().is_minio().then(|| Cow::Owned(CorsRules::open()));
+        bucket.cors.as_ref().map(Cow::Borrowed).or_else(default)
     }
 
     /// Responds to a preflight request.
@@ -62,7 +70,7 @@ impl CorsHandler {
         let forbidden = |message| cors_error("AccessForbidden", StatusCode::FORBIDDEN, message);
         let bucket = bucket_of(request).ok_or_else(|| S3Error::new(S3ErrorCode::MethodNotAllowed))?;
         let bucket = self.buckets.find(&bucket).await?;
-        let rules = bucket.cors.as_ref();
+        let rules = self.rules_of(&bucket);
         let rules = rules.ok_or_else(|| forbidden("CORSResponse: CORS is not enabled for this bucket."))?;
         rules.response_headers(&origin, &method, &headers).ok_or_else(|| {
             forbidden(

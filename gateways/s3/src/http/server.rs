@@ -187,6 +187,9 @@ impl S3Server {
         };
         let key = self.identities.permanent_key(&id).await?;
         match bool::from(key.secret.expose().as_bytes().ct_eq(secret.as_bytes())) {
+            true if key.identity.is_limited_to_s3() => {
+                Err(S3Error::with_message(S3ErrorCode::AccessDenied, "This key may only send S3 requests."))
+            }
             true => Ok(()),
             false => Err(S3Error::new(S3ErrorCode::SignatureDoesNotMatch)),
         }

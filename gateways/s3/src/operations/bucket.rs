@@ -12,12 +12,13 @@ use super::unsupported::acl_headers;
 use super::{lock, ownership};
 use crate::auth::access::S3Caller;
 use crate::auth::acl::{CannedAcl, OwnershipMode};
+use crate::protocol::compatibility::Compatibility;
 use crate::protocol::dto::{owner, timestamp};
 use crate::protocol::failure::{self, invalid, not_implemented};
 use crate::protocol::tagging;
 
 /// The mode of a new bucket, which is private until its owner changes the mode or sets a policy.
-const BUCKET_MODE: u32 = 0o700;
+pub(crate) const BUCKET_MODE: u32 = 0o700;
 /// The maximum number of buckets in one response.
 const MAX_BUCKETS: usize = 10_000;
 /// The region that S3 reports as an empty location constraint.
@@ -29,7 +30,7 @@ pub(crate) async fn create(
     region: &str,
     input: &CreateBucketInput,
 ) -> S3Result<CreateBucketOutput> {
-    let (tags, ownership, canned_acl) = validate_create(region, input)?;
+    let (tags, ownership, canned_acl) = validate_create(region, caller.buckets().compatibility(), input)?;
     let name = types::Name::new(input.bucket.as_bytes());
     let path = name.and_then(|name| root.join(name)).map_err(|_| S3Error::new(S3ErrorCode::InvalidBucketName))?;
     let lock_requested = input.object_lock_enabled_for_bucket == Some(true);
@@ -66,6 +67,8 @@ pub(crate) async fn create(
             Ok(bucket) if bucket.attributes.uid == caller.user.uid => {
                 Err(S3Error::new(S3ErrorCode::BucketAlreadyOwnedByYou))
             }
+            // Programs that create their bucket at each start ignore only this error.
+            _ if caller.is_granted_bucket(&input.bucket) => Err(S3Error::new(S3ErrorCode::BucketAlreadyOwnedByYou)),
             Ok(_) | Err(_) => Err(S3Error::new(S3ErrorCode::BucketAlreadyExists)),
         },
         Err(error) if error.code() == Code::InvalidArgument => Err(S3Error::new(S3ErrorCode::InvalidBucketName)),
@@ -77,7 +80,11 @@ pub(crate) async fn create(
 }
 
 /// Validates a `CreateBucket` request, and returns the tags, ownership setting and ACL of the new bucket.
-fn validate_create<'a>(region: &str, input: &'a CreateBucketInput) -> S3Result<(&'a [Tag], OwnershipMode, CannedAcl)> {
+fn validate_create<'a>(
+    region: &str,
+    compatibility: Compatibility,
+    input: &'a CreateBucketInput,
+) -> S3Result<(&'a [Tag], OwnershipMode, CannedAcl)> {
     if input.bucket_namespace.as_ref().is_some_and(|namespace| namespace.as_str() != "global") {
         return Err(not_implemented("a bucket namespace"));
     }
@@ -87,10 +94,13 @@ fn validate_create<'a>(region: &str, input: &'a CreateBucketInput) -> S3Result<(
         .map(|requested_ownership| ownership::parse(requested_ownership.as_str()))
         .transpose()?;
     let ownership = requested_ownership.unwrap_or_default();
-    let canned_acl = acl_headers!(input).check(ownership).map_err(|error| match requested_ownership {
-        Some(OwnershipMode::Enforced) => S3Error::new(S3ErrorCode::InvalidBucketAclWithObjectOwnership),
-        Some(_) | None => error,
-    })?;
+    let canned_acl =
+        acl_headers!(input).under(compatibility, ownership).check(ownership).map_err(
+            |error| match requested_ownership {
+                Some(OwnershipMode::Enforced) => S3Error::new(S3ErrorCode::InvalidBucketAclWithObjectOwnership),
+                Some(_) | None => error,
+            },
+        )?;
     let Some(configuration) = &input.create_bucket_configuration else { return Ok((&[], ownership, canned_acl)) };
     if configuration.bucket.is_some() || configuration.location.is_some() {
         return Err(not_implemented("a directory bucket"));
@@ -100,7 +110,7 @@ fn validate_create<'a>(region: &str, input: &'a CreateBucketInput) -> S3Result<(
         .as_ref()
         .map(|constraint| constraint.as_str())
         .filter(|constraint| !constraint.is_empty());
-    if constraint.is_some_and(|constraint| constraint != region) {
+    if constraint.is_some_and(|constraint| constraint != region) && !compatibility.is_minio() {
         let message = format!("The specified location-constraint is not valid; the region of this gateway is {region}");
         return Err(S3Error::with_message(S3ErrorCode::InvalidLocationConstraint, message));
     }
@@ -128,7 +138,6 @@ pub(crate) async fn location(caller: &S3Caller, region: &str, bucket: &str) -> S
     Ok(GetBucketLocationOutput { location_constraint: constraint })
 }
 
-/// Lists the caller's buckets, or all buckets for the superuser.
 pub(crate) async fn list(caller: &S3Caller, region: &str, input: ListBucketsInput) -> S3Result<ListBucketsOutput> {
     let ListBucketsInput { bucket_region, continuation_token, max_buckets, prefix } = input;
     let max = match max_buckets {
@@ -137,12 +146,11 @@ pub(crate) async fn list(caller: &S3Caller, region: &str, input: ListBucketsInpu
         Some(_) => return Err(invalid(format!("max-buckets must be between 1 and {MAX_BUCKETS}"))),
     };
     let after = continuation_token.as_deref().map(from_token).transpose()?.unwrap_or_default();
-    let all_buckets = caller.objects.buckets().await.map_err(failure::to_s3)?;
+    let visible_buckets = caller.visible_buckets(caller.objects.buckets().await.map_err(failure::to_s3)?)?;
     let matches_region = bucket_region.is_none_or(|requested| requested == region);
-    let mut matches = all_buckets.into_iter().filter(|bucket| {
-        let is_own = caller.user.uid == 0 || bucket.attributes.uid == caller.user.uid;
+    let mut matches = visible_buckets.into_iter().filter(|bucket| {
         let matches_filter = matches_region && prefix.as_ref().is_none_or(|prefix| bucket.name.starts_with(prefix));
-        is_own && matches_filter && bucket.name.as_bytes() > after.as_slice()
+        matches_filter && bucket.name.as_bytes() > after.as_slice()
     });
     let page: Vec<_> = matches.by_ref().take(max).collect();
     let next_token = page.last().filter(|_| matches.next().is_some()).map(|last| to_token(last.name.as_bytes()));

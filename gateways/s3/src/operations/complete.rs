@@ -95,6 +95,9 @@ pub(crate) async fn complete(
         .map_err(failure::to_s3)?;
     let canned_acl = metadata.acl.as_deref().and_then(CannedAcl::from_name).unwrap_or(CannedAcl::Owner);
     caller.set_new_acl(canned_acl, new_object.value.attributes.inode).await?;
+    // minio-java 8.5 cannot parse a result with a checksum that it has not requested.
+    let is_requested = metadata.algorithm.is_some() || declares_checksums(&input, &requested_parts);
+    let checksum = checksum.filter(|_| is_requested || !caller.buckets().compatibility().is_minio());
     Ok(build_output(caller, &input, new_object, checksum, &tags, &encryption).await)
 }
 

@@ -118,7 +118,8 @@ async fn delete_entry(
     }
     // Unlike other operations, `DeleteObjects` in S3 reports a malformed id as `NoSuchVersion`.
     let version = version::parse(object.version_id.as_deref()).map_err(|_| S3ErrorCode::NoSuchVersion)?;
-    let name = RequestedObject { version, ..RequestedObject::new(bucket, &object.key, None)? };
+    let key = access.buckets().compatibility().key(&object.key);
+    let name = RequestedObject { version, ..RequestedObject::new(bucket, key, None)? };
     let if_match = object.e_tag.clone().map(ETagCondition::ETag);
     let condition = condition::for_write(if_match.as_ref(), None)?;
     let modifiers = policy::ActionModifiers {
@@ -127,6 +128,6 @@ async fn delete_entry(
         ..policy::ActionModifiers::default()
     };
     let access = access.for_version(object.version_id.as_deref());
-    let caller = access.authorize(&policy::actions("DeleteObject", modifiers), bucket, &object.key).await?;
+    let caller = access.authorize(&policy::actions("DeleteObject", modifiers), bucket, key).await?;
     delete(&caller, name, condition, bypass_governance).await
 }

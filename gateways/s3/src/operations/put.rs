@@ -53,6 +53,10 @@ pub(crate) async fn object(
     let S3Request { mut input, headers, trailing_headers, .. } = request;
     key::check(&input.key)?;
     refuse_unsupported(&input)?;
+    // MinIO stores the entries of such an archive instead of the archive. For Amazon, the header is ordinary metadata.
+    if caller.buckets().compatibility().is_minio() && headers.contains_key("x-amz-meta-snowball-auto-extract") {
+        return Err(not_implemented("the extraction of an archive"));
+    }
     let caller = storage_class::with_class(caller, input.storage_class.as_ref().map(StorageClass::as_str)).await?;
     let (caller, encryption) = &encryption::choose(caller, (&input.bucket, &input.key), encryption_of!(input)?).await?;
     let lock = lock_of!(input)?;

@@ -56,7 +56,7 @@ pub(crate) async fn put_policy(caller: &S3Caller, buckets: &Buckets, input: PutB
 }
 
 /// Parses a policy and resolves its user names. The parser is synchronous, so it is run again after each lookup.
-async fn parse_policy(text: &str, bucket: &str, client: &Client) -> S3Result<(PolicyRecord, Policy)> {
+pub(crate) async fn parse_policy(text: &str, bucket: &str, client: &Client) -> S3Result<(PolicyRecord, Policy)> {
     let mut users = ResolvedUsers::default();
     loop {
         let unresolved_name = RefCell::new(None);

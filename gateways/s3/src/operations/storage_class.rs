@@ -11,12 +11,16 @@ use crate::protocol::failure;
 
 /// The class that every cluster accepts, and that S3 omits from the headers of an object.
 const STANDARD: &str = "STANDARD";
+/// The other class that every MinIO accepts.
+const REDUCED_REDUNDANCY: &str = "REDUCED_REDUNDANCY";
 
 /// Returns the name of a class in upper case, or `InvalidStorageClass`.
 pub(super) async fn resolve(caller: &S3Caller, name: &str) -> S3Result<String> {
     let catalog = caller.buckets().classes().including(name).await.map_err(failure::to_s3)?;
     let unknown = || invalid(format!("The storage class you specified is not valid; use one of {}.", catalog.names()));
-    catalog.find(name).map(|class| class.name.clone()).ok_or_else(unknown)
+    let means_default = caller.buckets().compatibility().is_minio() && name == REDUCED_REDUNDANCY;
+    let class = catalog.find(name).or_else(|| catalog.find(&catalog.default).filter(|_| means_default));
+    class.map(|class| class.name.clone()).ok_or_else(unknown)
 }
 
 /// Returns a caller that stores new objects, copies and uploads in the requested class, if any.

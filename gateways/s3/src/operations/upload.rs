@@ -83,9 +83,10 @@ pub(crate) async fn create(
     Ok(output)
 }
 
-/// Parses the name of a checksum algorithm.
+/// Parses the name of a checksum algorithm. minio-java writes it in lower case.
 pub(super) fn algorithm(name: &str) -> S3Result<Algorithm> {
-    Algorithm::of_name(name).ok_or_else(|| match name {
+    let name = name.to_ascii_uppercase();
+    Algorithm::of_name(&name).ok_or_else(|| match name.as_str() {
         "SHA512" | "MD5" | "XXHASH3" | "XXHASH64" | "XXHASH128" => not_implemented("this checksum algorithm"),
         _ => S3Error::with_message(
             S3ErrorCode::InvalidRequest,

@@ -50,6 +50,13 @@ impl CorsRules {
         rules.into_iter().map(CorsRule::from_dto).collect::<S3Result<_>>().map(Self)
     }
 
+    /// Returns rules that allow every request from every origin, without credentials.
+    pub(crate) fn open() -> Self {
+        let any = || vec!["*".to_owned()];
+        let methods = METHODS.map(str::to_owned).into();
+        Self(vec![CorsRule { id: None, origins: any(), methods, headers: any(), expose: any(), max_age: None }])
+    }
+
     pub(crate) fn to_dto(&self) -> Vec<CORSRule> {
         self.0.iter().map(CorsRule::to_dto).collect()
     }

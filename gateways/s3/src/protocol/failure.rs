@@ -153,6 +153,8 @@ pub(crate) fn add_request_context(
     }
     body.extend([element("Resource", resource), element("RequestId", request_id), "</Error>".to_owned()]);
     response.headers_mut().remove(http::header::CONTENT_LENGTH);
+    // `s3s` drops this header from an error that has headers of its own, and the CRT client then ignores the document.
+    response.headers_mut().insert(http::header::CONTENT_TYPE, HeaderValue::from_static("application/xml"));
     *response.body_mut() = Body::from(body);
     response
 }

@@ -50,7 +50,7 @@ const MAX_QUOTED: usize = 64;
 /// The place and the cause of a refusal.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("Line {line} of the document: {cause}.")]
-pub(super) struct XmlProblem {
+pub(crate) struct XmlProblem {
     line: usize,
     cause: String,
 }
@@ -76,7 +76,7 @@ impl OpenElement {
 }
 
 /// Checks that a document is well-formed, and that `s3s` reads all of it once its CDATA sections are [expanded](expand_cdata).
-pub(super) fn check(document: &[u8]) -> Result<(), XmlProblem> {
+pub(crate) fn check(document: &[u8]) -> Result<(), XmlProblem> {
     let mut reader = Reader::from_reader(document);
     reader.config_mut().expand_empty_elements = true;
     walk(&mut reader).map_err(|cause| {
@@ -146,7 +146,7 @@ pub(super) fn unknown_request(document: &[u8], known: &[&str]) -> Option<String>
 }
 
 /// Returns a document with ordinary text in place of its CDATA sections, which `s3s` skips, or `None` if it has none.
-pub(super) fn expand_cdata(document: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn expand_cdata(document: &[u8]) -> Option<Vec<u8>> {
     // The positions of the reader would not count a byte order mark.
     let document = document.strip_prefix("\u{feff}".as_bytes()).unwrap_or(document);
     let (mut reader, mut expanded, mut copied) = (Reader::from_reader(document), Vec::new(), 0);

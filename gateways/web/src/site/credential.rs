@@ -3,7 +3,8 @@
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use client::{Authentication, Client, Subject, User};
+use client::objects::AccessKeyDetails;
+use client::{Account, Authentication, Client, Subject, User};
 use types::{Code, Printable, Timestamp};
 
 use super::Site;
@@ -41,17 +42,24 @@ impl SessionCredential {
 
     async fn current_user(&self, client: &Client) -> Result<Option<User>, client::Error> {
         match self {
-            Self::AccessKey(id) => match client.objects().access_key(id).await {
-                Ok(key) => Ok((!key.disabled).then_some(key.user)),
+            Self::AccessKey(id) => match client.objects().access_key_details(id).await {
+                Ok(details) => Ok(may_sign_in(&details).then_some(details.key.user)),
                 Err(error) if error.code() == Code::NotFound => Ok(None),
                 Err(error) => Err(error),
             },
             Self::SignOn { user_name, epoch, .. } => {
                 let account = client.account(user_name).await?;
-                Ok(account.filter(|account| !account.disabled && account.epoch() == *epoch).map(|account| account.user))
+                let is_valid =
+                    |account: &Account| !account.disabled && !account.is_s3_only() && account.epoch() == *epoch;
+                Ok(account.filter(is_valid).map(|account| account.user))
             }
         }
     }
+}
+
+/// Returns whether a key is enabled, and not limited to S3: the page enforces no policy.
+pub(super) const fn may_sign_in(details: &AccessKeyDetails) -> bool {
+    !details.key.disabled && details.policy.is_none() && !details.rights.s3_only
 }
 
 impl fmt::Display for SessionCredential {

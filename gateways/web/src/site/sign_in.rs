@@ -115,12 +115,12 @@ impl Site {
             return Err(SignInError::RateLimited(wait.as_secs() + 1));
         }
         let client = self.superuser().await.map_err(|error| SignInError::Failed(error.into()))?;
-        let stored_key = match client.objects().access_key(id).await {
+        let stored_key = match client.objects().access_key_details(id).await {
             Ok(key) => Some(key),
             Err(error) if matches!(error.code(), Code::NotFound | Code::InvalidArgument) => None,
             Err(error) => return Err(SignInError::Failed(error.into())),
         };
-        let expected = stored_key.as_ref().and_then(|key| match self.sealing_key.open(id, &key.sealed) {
+        let expected = stored_key.as_ref().and_then(|details| match self.sealing_key.open(id, &details.key.sealed) {
             Ok(expected) => Some(expected),
             Err(error) => {
                 warn!(access_key = id, %error, "cannot decrypt a secret");
@@ -130,11 +130,11 @@ impl Site {
         // An unknown key goes through the same comparison.
         let expected = Sha256::digest(expected.as_ref().map_or("", |expected| expected.as_str()));
         let is_match = bool::from(expected.as_slice().ct_eq(Sha256::digest(secret).as_slice()));
-        // The key of a disabled user is treated as unknown.
-        match stored_key.filter(|key| is_match && !secret.is_empty() && !key.disabled) {
-            Some(key) => {
+        // The key of a disabled user is treated as unknown, and so is one that is limited to S3.
+        match stored_key.filter(|details| is_match && !secret.is_empty() && super::credential::may_sign_in(details)) {
+            Some(details) => {
                 self.attempts.record_success(from.ip(), id, Instant::now());
-                Ok(key.user)
+                Ok(details.key.user)
             }
             None => {
                 warn!(%from, access_key = id, "sign-in failed");

@@ -1,9 +1,9 @@
 //! The actions of the policy language, and those that each operation requires.
 
-/// The action of `ListBuckets`, which only a session policy can name.
-pub(super) const LIST_ALL_BUCKETS: &str = "ListAllMyBuckets";
+/// The action of `ListBuckets`, which the policy of a bucket cannot name.
+pub(crate) const LIST_ALL_BUCKETS: &str = "ListAllMyBuckets";
 /// The actions that a policy may name, including some whose operations the gateway does not implement.
-const KNOWN_ACTIONS: &[&str] = &[
+pub(crate) const KNOWN_ACTIONS: &[&str] = &[
     "AbortMultipartUpload",
     "BypassGovernanceRetention",
     "CreateBucket",

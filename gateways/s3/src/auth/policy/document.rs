@@ -12,7 +12,7 @@ use super::{GROUP_PREFIX, PolicyDecision, PolicyRequester, RequestFacts, action}
 use crate::auth::policy::condition::Scalar;
 use crate::auth::policy::malformed::{MAX_POLICY_SIZE, MAX_SESSION_POLICY_SIZE, PolicyError};
 
-/// A parsed and validated bucket policy or session policy.
+/// A parsed and validated policy.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Policy(Vec<Statement>);
 
@@ -113,6 +113,29 @@ impl Policy {
         Ok(policy)
     }
 
+    /// Parses the policy of a key, a user or a group. It is a session policy that may be as long as that of a bucket.
+    pub(crate) fn parse_attached(text: &str) -> Result<Self, PolicyError> {
+        if text.len() > MAX_POLICY_SIZE {
+            return Err(PolicyError::TooLong);
+        }
+        Self::parse_document(text, None, &|_| None)
+    }
+
+    /// Returns the policy that stands in for an unreadable one, which could deny anything.
+    pub(crate) fn deny_all() -> Self {
+        let all = || NamePatterns { patterns: Vec::new(), complement: true };
+        let (effect, principals) = (Effect::Deny, Principals::Everyone);
+        Self(vec![Statement { effect, principals, actions: all(), resources: all(), conditions: Vec::new() }])
+    }
+
+    /// Returns the policy that has the statements of all these, or `None` if there are none.
+    pub(crate) fn union(policies: impl Iterator<Item = Self>) -> Option<Self> {
+        policies.reduce(|mut all, Self(statements)| {
+            all.0.extend(statements);
+            all
+        })
+    }
+
     fn parse_document(
         text: &str,
         bucket: Option<&str>,
@@ -172,7 +195,7 @@ impl Policy {
 
     /// Rejects a `Deny` statement with an object action but only bucket resources, or the reverse. Applies only to new
     /// policies.
-    pub(super) fn check_denials(&self) -> Result<(), PolicyError> {
+    pub(crate) fn check_denials(&self) -> Result<(), PolicyError> {
         let has_no_negation = |statement: &&Statement| !statement.actions.complement && !statement.resources.complement;
         for statement in self.0.iter().filter(|statement| statement.effect == Effect::Deny).filter(has_no_negation) {
             let resources: Vec<(String, bool)> =
@@ -213,7 +236,7 @@ impl Policy {
 
 /// Validates raw statements.
 struct StatementParser<'a> {
-    /// The bucket of the policy, or `None` for a session policy.
+    /// The bucket of the policy, or `None` for that of a session, a key, a user or a group.
     bucket: Option<&'a str>,
     user: &'a dyn Fn(&str) -> Option<u32>,
     /// Whether `${` begins a variable.

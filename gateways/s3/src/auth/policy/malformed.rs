@@ -16,7 +16,7 @@ pub(crate) enum PolicyError {
     TooLong,
     #[error("the session policy is longer than {MAX_SESSION_POLICY_SIZE} bytes")]
     SessionTooLong,
-    #[error("a session policy cannot have a Principal or a NotPrincipal")]
+    #[error("only the policy of a bucket can have a Principal or a NotPrincipal")]
     SessionPrincipal,
     #[error("the resource {0:?} is not supported; use {ARN}")]
     SessionResource(String),

@@ -61,7 +61,7 @@ impl WildcardPattern {
     }
 
     /// Parses a pattern with wildcards after converting it to lowercase.
-    pub(super) fn caseless(text: &str) -> Option<Self> {
+    pub(crate) fn caseless(text: &str) -> Option<Self> {
         Self::parse(&text.to_ascii_lowercase(), PatternSyntax { wildcards: true, variables: false })
     }
 
