@@ -2,7 +2,7 @@
 
 use clap::{Parser, Subcommand};
 
-use crate::{admin, csi, csi_mounts, fs, login, manual, mirror, mount, nbd, object};
+use crate::{admin, csi, csi_mounts, fs, import, login, manual, mirror, mount, nbd, object};
 #[cfg(feature = "servers")]
 use crate::{bench, cluster::args::ClusterArgs, init, serve};
 
@@ -32,6 +32,9 @@ pub(crate) enum CliCommand {
     /// Run a whole cluster in one process, on this machine
     #[cfg(feature = "servers")]
     Quickstart(serve::quickstart::QuickstartArgs),
+    /// Run an S3 store on this machine, with keys and buckets from variables, as in a container of MinIO
+    #[cfg(feature = "servers")]
+    Server(serve::server::SingleServerArgs),
     /// Create the configuration files and directories of a cluster whose nodes run as separate processes
     #[cfg(feature = "servers")]
     Init(init::command::InitArgs),
@@ -75,6 +78,8 @@ pub(crate) enum CliCommand {
     Object(object::ObjectArgs),
     /// Keep a copy of a directory in another cluster
     Mirror(mirror::MirrorArgs),
+    /// Copy the accounts, buckets and versions of another store into the cluster
+    Import(import::ImportArgs),
     /// Administer the cluster
     Admin(admin::AdminArgs),
     /// Run benchmarks of this machine and the cluster

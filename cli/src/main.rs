@@ -16,6 +16,7 @@ mod copy;
 mod csi;
 mod csi_mounts;
 mod fs;
+mod import;
 #[cfg(feature = "servers")]
 mod init;
 mod login;
@@ -24,6 +25,7 @@ mod mirror;
 mod mount;
 mod nbd;
 mod object;
+mod provision;
 #[cfg(feature = "servers")]
 mod serve;
 
@@ -40,7 +42,10 @@ use base::logging;
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 fn main() -> ExitCode {
-    let arguments = CliArgs::parse_from(mount::helper_arguments(std::env::args_os().collect()));
+    let argv = mount::helper_arguments(std::env::args_os().collect());
+    #[cfg(feature = "servers")]
+    let argv = serve::server::without_program_name(argv);
+    let arguments = CliArgs::parse_from(argv);
     // `login` starts a browser, which would inherit the limit.
     if !matches!(arguments.command, CliCommand::Login(_)) {
         descriptors::claim_all();
@@ -66,6 +71,8 @@ async fn run(command: CliCommand) -> Result<(), CliError> {
     match command {
         #[cfg(feature = "servers")]
         CliCommand::Quickstart(args) => serve::quickstart::run(args).await,
+        #[cfg(feature = "servers")]
+        CliCommand::Server(args) => serve::server::run(args).await,
         #[cfg(feature = "servers")]
         CliCommand::Init(args) => init::command::run(&args).await,
         #[cfg(feature = "servers")]
@@ -113,6 +120,10 @@ async fn run(command: CliCommand) -> Result<(), CliError> {
         CliCommand::Mirror(args) => {
             init_client_logging()?;
             mirror::run(args).await
+        }
+        CliCommand::Import(args) => {
+            init_client_logging()?;
+            import::run(args).await
         }
         CliCommand::Admin(args) => {
             init_client_logging()?;

@@ -25,8 +25,6 @@ use crate::copy::transfer;
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
 /// The maximum count for `--keep`. A directory can have 1,024 snapshots, and a round needs some of them.
 const MAX_KEPT: u32 = 1000;
-/// The lowest bandwidth limit. Below it, the pauses between chunks would exceed the timeouts of datanodes.
-const MIN_BANDWIDTH: ByteSize = ByteSize::mib(1);
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -65,7 +63,7 @@ pub(crate) struct MirrorArgs {
     #[arg(long)]
     keep_quotas: bool,
     /// Read at most this much content in a second
-    #[arg(long, value_name = "SIZE", value_parser = bandwidth)]
+    #[arg(long, value_name = "SIZE", value_parser = crate::base::bandwidth::parse)]
     bandwidth: Option<ByteSize>,
     /// Use the target's encryption key TO for files with the key FROM, instead of the key of the same name; repeatable
     #[arg(long, value_name = "FROM=TO", value_parser = parse_key_mapping)]
@@ -116,11 +114,6 @@ fn parse_key_mapping(text: &str) -> Result<(String, String), String> {
         }
         _ => Err("expected the names of two encryption keys, such as sales=sales-standby".to_owned()),
     }
-}
-
-fn bandwidth(text: &str) -> Result<ByteSize, String> {
-    let rate = text.strip_suffix("/s").unwrap_or(text).parse::<ByteSize>().map_err(|error| error.to_string())?;
-    if rate < MIN_BANDWIDTH { Err(format!("the bandwidth must be at least {MIN_BANDWIDTH}")) } else { Ok(rate) }
 }
 
 /// The reason why a round has not succeeded.

@@ -66,13 +66,15 @@ const CLI: Layers = &[
     ("object", &["base", "cluster", "copy"]),
     ("mirror", &["base", "config", "cluster", "copy"]),
     ("login", &["base", "config", "cluster"]),
-    ("admin", &["base", "config", "cluster", "fs"]),
+    ("import", &["base", "cluster"]),
+    ("provision", &["base"]),
+    ("admin", &["base", "config", "cluster", "fs", "provision"]),
     ("mount", &["base", "cluster"]),
     ("csi", &["base", "cluster"]),
     ("csi_mounts", &["base", "cluster"]),
     ("nbd", &["base", "cluster"]),
     ("init", &["base", "config", "cluster"]),
-    ("serve", &["base", "config", "init", "mount"]),
+    ("serve", &["base", "config", "init", "mount", "provision"]),
     ("bench", &["base", "config", "cluster", "init", "serve"]),
 ];
 

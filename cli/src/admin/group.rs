@@ -37,6 +37,14 @@ enum GroupCommand {
         #[arg(long, value_name = "VALUE")]
         claim: Option<String>,
     },
+    /// Replace the policies for the S3 requests of the members
+    Set {
+        /// Group name or ID
+        name: String,
+        /// The policies; none clears them
+        #[arg(long, value_name = "NAME,..|none")]
+        policies: String,
+    },
     /// Give a group another name; tokens select it by the same value as before
     Rename {
         /// Current name
@@ -60,6 +68,8 @@ struct GroupJson<'a> {
     provider: Option<String>,
     claim: Option<&'a str>,
     members: &'a [&'a str],
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    policies: &'a [String],
 }
 
 pub(crate) async fn run(config: Config, args: GroupArgs) -> Result<(), CliError> {
@@ -68,6 +78,13 @@ pub(crate) async fn run(config: Config, args: GroupArgs) -> Result<(), CliError>
         match args.command {
             GroupCommand::Ls { json } => list(client, json).await,
             GroupCommand::Add { name, gid, claim } => Ok(admin.add_group(&name, gid, claim.as_deref()).await?),
+            GroupCommand::Set { name, policies } => {
+                client.check_policy_support().await?;
+                if name.parse::<u32>().is_err() && client.group(&name).await?.is_none() {
+                    client.find_group_in_directory(&name).await?;
+                }
+                Ok(admin.set_group_policies(&name, super::s3_policy::names(&policies)).await?)
+            }
             GroupCommand::Rename { name, new_name } => Ok(admin.rename_group(&name, &new_name).await?),
             GroupCommand::Rm { name } => Ok(admin.remove_group(&name).await?),
         }
@@ -96,6 +113,7 @@ async fn list(client: &Client, json: bool) -> Result<(), CliError> {
                 provider,
                 claim: group.claim.as_deref(),
                 members: members_of(group.gid),
+                policies: group.policies(),
             }
         });
         out.json(&rows.collect::<Vec<_>>())?;

@@ -2,14 +2,13 @@
 
 pub(super) mod client_file;
 
-use std::io::Read as _;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::{Duration, SystemTime};
 
 use accounts::{Precedence, ResolvedUser};
-use client::objects::NewAccessKey;
+use client::objects::{AccessKeyDetails, NewAccessKey};
 use client::{Client, Config, KeyOwner, KeyPair, Timestamp, User};
 use serde::Serialize;
 
@@ -18,7 +17,9 @@ use super::secrets_key::SecretsKeyArgs;
 use crate::base::accounts::unknown_user;
 use crate::base::exit::CliError;
 use crate::base::output::{Align, CommandOutput, Table, local_minutes, rfc3339};
+use crate::base::text_file;
 use crate::cluster::session;
+use crate::provision;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct KeyArgs {
@@ -35,6 +36,27 @@ enum KeyCommand {
         /// Print a JSON array
         #[arg(long)]
         json: bool,
+    },
+    /// Replace or remove the policy of a key
+    Set {
+        /// Access key ID
+        #[arg(value_name = "ID")]
+        access_key: String,
+        /// File with the new policy, or none
+        #[arg(long, value_name = "FILE|none")]
+        policy: PathBuf,
+    },
+    /// Refuse a key that has no key pair, until it is enabled
+    Disable {
+        /// Access key ID
+        #[arg(value_name = "ID")]
+        access_key: String,
+    },
+    /// Enable a disabled key
+    Enable {
+        /// Access key ID
+        #[arg(value_name = "ID")]
+        access_key: String,
     },
     /// Revoke an access key and its key pair; gateways reject it within seconds
     Rm {
@@ -65,6 +87,9 @@ struct CreateKeyArgs {
     /// Refuse the key after this time, such as 90d [default: never]
     #[arg(long, value_name = "DURATION", value_parser = parse_lifetime)]
     expires: Option<Duration>,
+    /// Limit the key to the S3 requests that the policy in this file allows
+    #[arg(long, value_name = "FILE", conflicts_with = "client_file")]
+    policy: Option<PathBuf>,
     #[command(flatten)]
     secrets_key: SecretsKeyArgs,
     /// Print a JSON object
@@ -129,6 +154,8 @@ struct AccessKeyJson {
     created: Timestamp,
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "as_optional_rfc3339")]
     expires: Option<Timestamp>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    policy: Option<String>,
 }
 
 pub(crate) async fn run(config: Config, file: Option<PathBuf>, args: KeyArgs) -> Result<(), CliError> {
@@ -139,12 +166,22 @@ async fn execute(client: &Client, file: Option<PathBuf>, command: KeyCommand) ->
     match command {
         KeyCommand::Create(args) => create(client, file.as_deref(), args).await,
         KeyCommand::Ls { json } => {
-            let keys = client.objects().access_keys_with_expiry().await?;
-            let rows = keys.into_iter().map(|(key, expires)| {
+            let keys = client.objects().access_keys_with_details().await?;
+            let rows = keys.into_iter().map(|AccessKeyDetails { key, expires, policy, .. }| {
                 let User { uid, gid, groups } = key.user;
                 let user = key.name;
                 let disabled = key.disabled;
-                AccessKeyJson { access_key: key.id, uid, gid, groups, user, disabled, created: key.created, expires }
+                AccessKeyJson {
+                    access_key: key.id,
+                    uid,
+                    gid,
+                    groups,
+                    user,
+                    disabled,
+                    created: key.created,
+                    expires,
+                    policy,
+                }
             });
             let rows: Vec<AccessKeyJson> = rows.collect();
             let mut out = CommandOutput::stdout();
@@ -155,13 +192,30 @@ async fn execute(client: &Client, file: Option<PathBuf>, command: KeyCommand) ->
             }
             out.flush()
         }
+        KeyCommand::Set { access_key, policy } => {
+            let policy = (policy != Path::new("none")).then(|| text_file::read_policy(&policy));
+            let policy = policy.transpose().map_err(CliError::Usage)?;
+            change(client, &access_key, |key| key.policy = policy).await
+        }
+        KeyCommand::Disable { access_key } => change(client, &access_key, |key| key.suspended = true).await,
+        KeyCommand::Enable { access_key } => change(client, &access_key, |key| key.suspended = false).await,
         KeyCommand::Rm { access_key } => Ok(client.objects().remove_access_key(&access_key).await?),
     }
 }
 
 async fn create(client: &Client, file: Option<&Path>, args: CreateKeyArgs) -> Result<(), CliError> {
-    let CreateKeyArgs { user, access_key, secret_key_stdin: _, client_file, acts_for, expires, secrets_key, json } =
-        args;
+    let CreateKeyArgs {
+        user,
+        access_key,
+        secret_key_stdin: _,
+        client_file,
+        acts_for,
+        expires,
+        policy,
+        secrets_key,
+        json,
+    } = args;
+    let policy = policy.as_deref().map(text_file::read_policy).transpose().map_err(CliError::Usage)?;
     let secret_error = |error: access_keys::SecretError| CliError::Failed(error.to_string());
     let sealing_key = secrets_key.load(client, file).await?;
     let (owner, name) = find_owner(client, &user).await?;
@@ -177,7 +231,7 @@ async fn create(client: &Client, file: Option<&Path>, args: CreateKeyArgs) -> Re
     let mut key = NewAccessKey::new(&id, key_owner, sealed_secret);
     let now = Timestamp::EPOCH.saturating_add(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
     let expires = expires.map(|lifetime| now.saturating_add(lifetime));
-    key.expires = expires;
+    (key.expires, key.policy) = (expires, policy);
     // Write the file first and publish it last, so that it appears only once the cluster accepts its key.
     let mut pending_file = None;
     if let Some(path) = &client_file {
@@ -223,21 +277,25 @@ fn as_optional_rfc3339<S: serde::Serializer>(time: &Option<Timestamp>, serialize
 }
 
 fn print(rows: &[AccessKeyJson], out: &mut CommandOutput) -> Result<(), CliError> {
-    // Without a key that expires, the output keeps its stable form.
-    let columns = if rows.iter().any(|row| row.expires.is_some()) { 6 } else { 5 };
-    let mut table =
-        Table::new(&[Align::Left, Align::Left, Align::Right, Align::Right, Align::Left, Align::Left][..columns]);
-    table.row(["ACCESS KEY", "USER", "UID", "GID", "CREATED", "EXPIRES"].into_iter().take(columns));
+    // Without a key that expires or has a policy, the output keeps its stable form.
+    let needed = |row: &AccessKeyJson| if row.policy.is_some() { 7 } else { 5 + usize::from(row.expires.is_some()) };
+    let columns = rows.iter().map(needed).max().unwrap_or(5);
+    let mut alignments = vec![Align::Left, Align::Left, Align::Right, Align::Right];
+    alignments.resize(columns, Align::Left);
+    let mut table = Table::new(&alignments);
+    table.row(["ACCESS KEY", "USER", "UID", "GID", "CREATED", "EXPIRES", "POLICY"].into_iter().take(columns));
     for row in rows {
         let created = local_minutes(row.created);
         let user = match &row.user {
             Some(name) if row.disabled => format!("{name} (disabled)"),
             Some(name) => name.clone(),
+            None if row.disabled => "- (disabled)".to_owned(),
             None => "-".to_owned(),
         };
+        let policy = if row.policy.is_some() { "yes" } else { "-" }.to_owned();
         let expires = row.expires.map_or_else(|| "never".to_owned(), local_minutes);
         table.row(
-            [row.access_key.clone(), user, row.uid.to_string(), row.gid.to_string(), created, expires]
+            [row.access_key.clone(), user, row.uid.to_string(), row.gid.to_string(), created, expires, policy]
                 .into_iter()
                 .take(columns),
         );
@@ -246,18 +304,16 @@ fn print(rows: &[AccessKeyJson], out: &mut CommandOutput) -> Result<(), CliError
 }
 
 fn read_secret() -> Result<String, CliError> {
-    /// The maximum length of an imported secret.
-    const MAX_SECRET_BYTES: u64 = 512;
-    let mut bytes = Vec::new();
-    // UTF-16 takes twice as much, and the rest is for its mark and a line end.
-    let read_result = std::io::stdin().take(4 * MAX_SECRET_BYTES).read_to_end(&mut bytes);
-    read_result.map_err(|error| CliError::Failed(format!("standard input: {}", crate::base::exit::reason(&error))))?;
-    let secret = types::text::decode(&bytes).map_err(|error| CliError::Usage(format!("standard input: {error}")))?;
-    let secret = secret.trim_end_matches(['\n', '\r']);
-    match secret.len() {
-        1..=512 => Ok(secret.to_owned()),
-        _ => Err(CliError::Usage("a secret of 1 to 512 bytes is expected on standard input".to_owned())),
-    }
+    let text = text_file::read(Path::new("-")).map_err(CliError::Usage)?;
+    text_file::secret(&text)
+        .ok_or_else(|| CliError::Usage("a secret of 1 to 512 bytes is expected on standard input".to_owned()))
+}
+
+/// Stores a key again with other restrictions.
+async fn change(client: &Client, id: &str, edit: impl FnOnce(&mut NewAccessKey)) -> Result<(), CliError> {
+    let mut key = provision::replacement(&client.objects().access_key_details(id).await?);
+    edit(&mut key);
+    Ok(client.objects().store_access_key(key).await?)
 }
 
 /// Resolves the owner of a new key, with the name if it is a cluster user. A bare uid is also used as the gid.

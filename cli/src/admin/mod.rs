@@ -1,6 +1,7 @@
 //! `ashlar admin`: commands that inspect and administer the cluster.
 
 mod acknowledge;
+mod apply;
 mod backup;
 mod balance;
 mod check_config;
@@ -23,6 +24,7 @@ mod raft;
 mod reclaim;
 mod report;
 mod rewind_time;
+mod s3_policy;
 mod safemode;
 mod scrub;
 mod secrets_key;
@@ -113,6 +115,10 @@ enum AdminCommand {
     Group(group::GroupArgs),
     /// Create, list and revoke access keys
     Key(key::KeyArgs),
+    /// Add, list and remove the policies of users and groups for S3
+    S3Policy(s3_policy::S3PolicyArgs),
+    /// Create or update the policies, groups, users, buckets and keys that a file declares
+    Apply(apply::ApplyArgs),
     /// Define the webhooks and Kafka topics that receive event notifications
     Target(target::TargetArgs),
     /// Rotate the cluster key without downtime
@@ -146,6 +152,8 @@ pub(crate) async fn run(args: AdminArgs) -> Result<(), CliError> {
         AdminCommand::User(args) => user::run(config, args).await,
         AdminCommand::Group(args) => group::run(config, args).await,
         AdminCommand::Key(args) => key::run(config, file, args).await,
+        AdminCommand::S3Policy(args) => s3_policy::run(config, args).await,
+        AdminCommand::Apply(args) => apply::run(config, file, args).await,
         AdminCommand::Target(args) => target::run(config, file, args).await,
         AdminCommand::Supergroup(args) => supergroup::run(config, args).await,
         AdminCommand::Invite(args) => session::until_interrupted(invite::run(config, file, args)).await,
@@ -196,6 +204,8 @@ async fn run_without_session(config: Config, command: AdminCommand) -> Result<()
         | AdminCommand::User(_)
         | AdminCommand::Group(_)
         | AdminCommand::Key(_)
+        | AdminCommand::S3Policy(_)
+        | AdminCommand::Apply(_)
         | AdminCommand::Target(_)
         | AdminCommand::ClusterKey(_)
         | AdminCommand::Invite(_)

@@ -9,7 +9,7 @@ use client::{Account, AccountSource, Client, Config, DirectoryLookup, Subject, U
 use serde::Serialize;
 
 use self::transfer::{SourceKind, SubjectJson};
-use super::with_user_name;
+use super::{s3_policy, with_user_name};
 use crate::base::accounts;
 use crate::base::exit::{self, CliError};
 use crate::base::output::{Align, CommandOutput, Table, local_minutes, rfc3339};
@@ -68,6 +68,12 @@ enum UserCommand {
         /// Replace the supplementary groups; none clears them
         #[arg(long, value_name = "GID,..|none")]
         groups: Option<String>,
+        /// Replace the user's own policies for S3; none clears them
+        #[arg(long, value_name = "NAME,..|none")]
+        policies: Option<String>,
+        /// Whether the user has only what policies allow, and no interface but S3
+        #[arg(long, value_name = "true|false", hide_possible_values = true)]
+        s3_only: Option<bool>,
     },
     /// Give a user another name; keys and logins stay valid, and the old name stays reserved
     Rename {
@@ -162,6 +168,10 @@ struct UserJson {
     subjects: Vec<SubjectJson>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     former_names: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    policies: Vec<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    s3_only: bool,
     /// The IDs of the user's access keys. Only `user show` fills this in.
     #[serde(skip_serializing_if = "Option::is_none")]
     access_keys: Option<Vec<String>>,
@@ -182,6 +192,8 @@ impl UserJson {
             provider,
             subjects: account.subjects.iter().map(SubjectJson::from).collect(),
             former_names: account.former_names.clone(),
+            policies: account.policies().to_vec(),
+            s3_only: account.is_s3_only(),
             access_keys: None,
         }
     }
@@ -199,12 +211,21 @@ async fn execute(client: &Client, config: &Config, command: UserCommand) -> Resu
         }
         UserCommand::Ls { json } => list(&client.accounts().await?, json)?,
         UserCommand::Show { name, json } => show(client, &name, json).await?,
-        UserCommand::Set { name, uid, gid, groups } => {
-            let groups = groups.as_deref().map(parse_groups).transpose()?;
-            if uid.is_none() && gid.is_none() && groups.is_none() {
-                return Err(CliError::Usage("nothing to change; pass --uid, --gid or --groups".to_owned()));
+        UserCommand::Set { name, uid, gid, groups, policies, s3_only } => {
+            let change =
+                UserChange { uid, gid, groups: groups.as_deref().map(parse_groups).transpose()?, disabled: None };
+            if policies.is_some() || s3_only.is_some() {
+                client.check_policy_support().await?;
+                find(client, &name).await?;
+                let policies = policies.as_deref().map(s3_policy::names);
+                with_user_name(client.admin(), config).set_user_rights(&name, policies, s3_only).await?;
+            } else if change == UserChange::default() {
+                let message = "nothing to change; pass --uid, --gid, --groups, --policies or --s3-only";
+                return Err(CliError::Usage(message.to_owned()));
             }
-            client.change_user(&name, UserChange { uid, gid, groups, disabled: None }).await?;
+            if change != UserChange::default() {
+                client.change_user(&name, change).await?;
+            }
         }
         UserCommand::Rename { name, new_name } => {
             client.rename_user(&name, &new_name).await?;
@@ -358,6 +379,12 @@ async fn show(client: &Client, name: &str, json: bool) -> Result<(), CliError> {
         }
         if !account.former_names.is_empty() {
             row("former names", account.former_names.join(" "));
+        }
+        if !account.policies().is_empty() {
+            row("policies", account.policies().join(","));
+        }
+        if account.is_s3_only() {
+            row("interfaces", "S3 only".to_owned());
         }
         row("state", state(&account).to_owned());
         row("created", local_minutes(account.created));

@@ -1,6 +1,7 @@
 //! Output, exit codes, signals and local files, used by all commands.
 
 pub(crate) mod accounts;
+pub(crate) mod bandwidth;
 pub(crate) mod confirm;
 pub(crate) mod exit;
 pub(crate) mod failures;
@@ -11,3 +12,4 @@ pub(crate) mod output;
 pub(crate) mod progress;
 pub(crate) mod readiness;
 pub(crate) mod stop;
+pub(crate) mod text_file;

@@ -10,6 +10,8 @@ pub(crate) mod quickstart;
 pub(crate) mod ready;
 pub(crate) mod restore;
 pub(crate) mod s3;
+pub(crate) mod server;
+mod server_environment;
 mod superuser;
 
 use std::path::{Path, PathBuf};

@@ -235,6 +235,14 @@ impl QuickstartOptions {
         })
     }
 
+    /// Returns the options of `ashlar server`: one node of each kind, unless the directory has a larger cluster.
+    pub(super) fn single_node(dir: PathBuf, master_key_file: Option<PathBuf>) -> Self {
+        let counts = if layout::client_file(&dir).exists() { None } else { Some((1, 1)) };
+        let (namenodes, datanodes) = counts.unzip();
+        let ports = PortChoice::WellKnown;
+        Self { dir, namenodes, datanodes, s3: None, hdfs: None, ports, settings: Vec::new(), master_key_file }
+    }
+
     /// Returns options for a benchmark or test: free ports, and no grace period for deleted data.
     pub(crate) fn for_benchmark(dir: PathBuf, namenodes: usize, datanodes: usize) -> Self {
         let settings = ["namenode.delete_grace=0s", "namenode.delete_holdoff=0s"]
@@ -378,7 +386,7 @@ impl QuickstartCluster {
     }
 
     /// Waits until a namenode or datanode fails, and returns its name and the reason.
-    async fn failed(&mut self) -> (String, String) {
+    pub(super) async fn failed(&mut self) -> (String, String) {
         let namenodes = self.namenodes.iter().map(|(name, server)| {
             let name = name.clone();
             let failure = server.failed();

@@ -5,7 +5,9 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
-use client::{Account, AccountExport, AccountSource, Admin, Client, Group, Subject, User};
+use client::{
+    Account, AccountExport, AccountSource, Admin, Client, Group, NamedPolicy, S3Rights, Subject, Timestamp, User,
+};
 use serde::{Deserialize, Serialize};
 use types::printable_json;
 
@@ -26,6 +28,8 @@ enum AccountLine {
         provider: Option<String>,
         #[serde(default, skip_serializing_if = "String::is_empty")]
         history: String,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        rights: Option<RightsJson>,
     },
     User {
         name: String,
@@ -44,10 +48,59 @@ enum AccountLine {
         subjects: Vec<SubjectJson>,
         #[serde(default, skip_serializing_if = "String::is_empty")]
         history: String,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        rights: Option<RightsJson>,
     },
     Revocation {
         history: String,
     },
+    Policy {
+        name: String,
+        document: String,
+        /// The time of the last change in nanoseconds, which only an export with its history has.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        changed: Option<String>,
+    },
+}
+
+/// The value of the JSON key `rights`. An older program refuses it, as it must.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RightsJson {
+    #[serde(default)]
+    policies: Vec<String>,
+    #[serde(default)]
+    s3_only: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    changed: Option<String>,
+}
+
+impl RightsJson {
+    /// Without a history, rights that restrict nothing are left out, so that the line keeps its older form.
+    fn new(rights: Option<S3Rights>, has_history: bool) -> Option<Self> {
+        let rights = rights.filter(|rights| has_history || rights.s3_only || !rights.policies.is_empty())?;
+        Some(Self {
+            changed: encode_time(rights.changed, has_history),
+            policies: rights.policies,
+            s3_only: rights.s3_only,
+        })
+    }
+
+    fn into_rights(self) -> Result<S3Rights, String> {
+        let mut rights = S3Rights::new(self.policies, self.s3_only);
+        rights.changed = decode_time(self.changed)?;
+        Ok(rights)
+    }
+}
+
+/// Times are strings, because `jq` would round such numbers.
+fn encode_time(time: Timestamp, has_history: bool) -> Option<String> {
+    has_history.then(|| time.nanos().to_string())
+}
+
+fn decode_time(text: Option<String>) -> Result<Timestamp, String> {
+    let nanos = text.map_or(Ok(0), |text| text.parse());
+    nanos.map(Timestamp::from_nanos).map_err(|error| format!("`changed` is damaged: {error}"))
 }
 
 /// The value of the JSON key `source`.
@@ -97,14 +150,24 @@ impl From<&Subject> for SubjectJson {
 impl From<Group> for AccountLine {
     fn from(group: Group) -> Self {
         let (source, provider) = SourceKind::of(&group.source);
-        Self::Group { name: group.name, gid: group.gid, source, provider, history: hex::encode(group.history) }
+        let rights = RightsJson::new(group.rights, !group.history.is_empty());
+        Self::Group { name: group.name, gid: group.gid, source, provider, history: hex::encode(group.history), rights }
     }
 }
 
 impl From<Account> for AccountLine {
     fn from(account: Account) -> Self {
-        let Account { name, user: User { uid, gid, groups }, disabled, departed, source, subjects, history, .. } =
-            account;
+        let Account {
+            name,
+            user: User { uid, gid, groups },
+            disabled,
+            departed,
+            source,
+            subjects,
+            history,
+            rights,
+            ..
+        } = account;
         let (source, provider) = SourceKind::of(&source);
         let subjects = subjects.iter().map(SubjectJson::from).collect();
         Self::User {
@@ -117,6 +180,7 @@ impl From<Account> for AccountLine {
             source,
             provider,
             subjects,
+            rights: RightsJson::new(rights, !history.is_empty()),
             history: hex::encode(history),
         }
     }
@@ -128,6 +192,7 @@ struct ExportedAccounts {
     users: Vec<Account>,
     groups: Vec<Group>,
     revocations: Vec<Vec<u8>>,
+    policies: Vec<NamedPolicy>,
 }
 
 impl ExportedAccounts {
@@ -148,19 +213,39 @@ impl ExportedAccounts {
         };
         match serde_json::from_str(line).map_err(invalid)? {
             AccountLine::Revocation { history } => self.revocations.push(decode_history(&history)?),
-            AccountLine::Group { name, gid, source, provider, history } => {
+            AccountLine::Group { name, gid, source, provider, history, rights } => {
                 let mut group = Group::new(name, gid, source.with_provider(provider)?);
                 group.history = decode_history(&history)?;
+                group.rights = rights.map(RightsJson::into_rights).transpose()?;
                 self.groups.push(group);
             }
-            AccountLine::User { name, uid, gid, groups, disabled, departed, source, provider, subjects, history } => {
+            AccountLine::User {
+                name,
+                uid,
+                gid,
+                groups,
+                disabled,
+                departed,
+                source,
+                provider,
+                subjects,
+                history,
+                rights,
+            } => {
                 let mut account = Account::new(name, User { uid, gid, groups }, source.with_provider(provider)?);
                 account.disabled = disabled;
                 account.departed = departed;
                 account.history = decode_history(&history)?;
                 let subject = |SubjectJson { provider, subject }| Subject { provider, id: subject };
                 account.subjects = subjects.into_iter().map(subject).collect();
+                account.rights = rights.map(RightsJson::into_rights).transpose()?;
                 self.users.push(account);
+            }
+            AccountLine::Policy { name, document, changed } => {
+                s3_gateway::documents::check_policy(&document).map_err(|error| error.to_string())?;
+                let mut policy = NamedPolicy::new(name, document);
+                policy.changed = decode_time(changed)?;
+                self.policies.push(policy);
             }
         }
         Ok(())
@@ -172,16 +257,22 @@ fn decode_history(text: &str) -> Result<Vec<u8>, String> {
 }
 
 pub(super) async fn export(client: &Client, with_history: bool) -> Result<(), CliError> {
-    let (groups, users, revocations) = if with_history {
-        let AccountExport { groups, users, revocations, .. } = client.export_accounts().await?;
-        (groups, users, revocations)
+    let (groups, users, revocations, policies) = if with_history {
+        let AccountExport { groups, users, revocations, policies, .. } = client.export_accounts().await?;
+        (groups, users, revocations, policies)
     } else {
-        (client.groups().await?, client.accounts().await?, Vec::new())
+        (client.groups().await?, client.accounts().await?, Vec::new(), client.named_policies().await?)
     };
     if !with_history && groups.iter().any(|group| group.claim.is_some()) {
         exit::print_error("warning: some groups have a claim, which only an export with --history contains");
     }
-    let accounts = groups.into_iter().map(AccountLine::from).chain(users.into_iter().map(AccountLine::from));
+    let policies = policies.into_iter().map(|NamedPolicy { name, document, changed, .. }| AccountLine::Policy {
+        name,
+        document,
+        changed: encode_time(changed, with_history),
+    });
+    let accounts =
+        policies.chain(groups.into_iter().map(AccountLine::from)).chain(users.into_iter().map(AccountLine::from));
     let mut out = CommandOutput::stdout();
     for line in
         accounts.chain(revocations.into_iter().map(|history| AccountLine::Revocation { history: hex::encode(history) }))
@@ -196,15 +287,22 @@ pub(super) async fn import(client: &Client, admin: &Admin, path: &Path) -> Resul
     let owned_path = path.to_owned();
     let bytes = tokio::task::spawn_blocking(move || read(&owned_path)).await.expect("reading does not panic")?;
     let invalid = |reason| CliError::Failed(format!("{}: {reason}; nothing was imported", path.display()));
-    let ExportedAccounts { users, groups, revocations } = ExportedAccounts::parse(&bytes).map_err(invalid)?;
+    let ExportedAccounts { users, groups, revocations, policies } = ExportedAccounts::parse(&bytes).map_err(invalid)?;
     let mut histories = users.iter().map(|user| &user.history).chain(groups.iter().map(|group| &group.history));
-    let conflicts = if revocations.is_empty() && histories.all(Vec::is_empty) {
+    let has_rights = !policies.is_empty()
+        || users.iter().any(|user| user.rights.is_some())
+        || groups.iter().any(|group| group.rights.is_some());
+    let conflicts = if revocations.is_empty() && histories.all(Vec::is_empty) && !has_rights {
         admin.import_accounts(&users, &groups).await?
     } else {
         let mut export = AccountExport::default();
         (export.users, export.groups, export.revocations) = (users.clone(), groups.clone(), revocations);
+        export.policies.clone_from(&policies);
         client.merge_accounts(admin, export).await?
     };
+    if has_rights {
+        warn_of_other_policies(client, &policies, &groups).await?;
+    }
     conflicts.iter().for_each(|conflict| exit::print_error(&format!("skipped {conflict}")));
     let stored: HashMap<_, _> =
         client.accounts().await?.into_iter().map(|account| (account.name.clone(), account)).collect();
@@ -221,6 +319,27 @@ pub(super) async fn import(client: &Client, admin: &Admin, path: &Path) -> Resul
     if conflicts.is_empty() { Ok(()) } else { Err(CliError::Reported) }
 }
 
+async fn warn_of_other_policies(client: &Client, policies: &[NamedPolicy], groups: &[Group]) -> Result<(), CliError> {
+    let warn = |what: String| {
+        exit::print_error(&format!(
+            "warning: {what} in this cluster, unlike in the file; see ashlar admin s3-policy ls"
+        ))
+    };
+    let documents: HashMap<_, _> = policies.iter().map(|policy| (&policy.name, &policy.document)).collect();
+    for stored in client.named_policies().await? {
+        if documents.get(&stored.name).is_some_and(|document| **document != stored.document) {
+            warn(format!("policy {} has another document", stored.name));
+        }
+    }
+    let attached: HashMap<_, _> = groups.iter().map(|group| ((&group.name, group.gid), group.policies())).collect();
+    for stored in client.groups().await? {
+        if attached.get(&(&stored.name, stored.gid)).is_some_and(|policies| *policies != stored.policies()) {
+            warn(format!("group {} has other policies", stored.name));
+        }
+    }
+    Ok(())
+}
+
 /// Describes how a user differs from its export after an import. Another uid is a conflict, which is reported already.
 fn differences(exported: &Account, stored: &Account) -> Option<String> {
     let gids = |account: &Account| (account.user.gid, BTreeSet::from_iter(account.user.groups.iter().copied()));
@@ -231,6 +350,8 @@ fn differences(exported: &Account, stored: &Account) -> Option<String> {
         (is_disabled(stored) && !is_disabled(exported), "is disabled"),
         (gids(exported) != gids(stored), "has other groups"),
         (subjects(exported) != subjects(stored), "has other subjects"),
+        (exported.policies() != stored.policies(), "has other policies"),
+        (exported.is_s3_only() && !stored.is_s3_only(), "is not limited to S3"),
     ];
     let found: Vec<_> = differences.into_iter().filter_map(|(differs, text)| differs.then_some(text)).collect();
     (exported.user.uid == stored.user.uid && !found.is_empty())
