@@ -18,11 +18,12 @@ RUN apt-get update && apt-get install -y --no-install-recommends curl fuse3 jq l
     && rm -rf /var/lib/apt/lists/* \
     && groupadd --system --gid 900 ashlar \
     && useradd --system --uid 900 --gid 900 --home-dir /srv/ashlar --shell /usr/sbin/nologin ashlar \
-    && install -d -o 900 -g 900 -m 0700 /srv/ashlar
+    && install -d -o 900 -g 900 -m 0700 /srv/ashlar /data
 COPY --from=program /bin/ashlar /usr/local/bin/ashlar
 # Kubernetes accepts only numbers under runAsNonRoot.
 USER 900:900
 VOLUME /srv/ashlar
+EXPOSE 9000
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["ashlar"]
 CMD ["--help"]

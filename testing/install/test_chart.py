@@ -390,6 +390,18 @@ def test_only_a_trusted_service_account_signs_in_and_only_with_its_audience(rele
     assert json.loads(release.pods["s3-0"].exec("curl", "-sS", *route, "-H", f"Authorization: Bearer {token}", url)) == {"Path": "/user/etl"}
 
 
+def test_declarations_of_the_manual_are_applied(release, tmp_path):
+    (values := tmp_path / "values.yaml").write_text(blocks(PAGE, "Users, keys and buckets", "yaml")[0])
+    run("bash", "-ec", blocks(PAGE, "Users, keys and buckets")[0])
+    run("helm", "upgrade", "--no-hooks", "ashlar", CHART, "--reuse-values", f"--values={values}")
+    release.run_job("finish-setup")
+    secret = base64.b64decode(get("secret/s3-keys")["data"]["backup"]).decode()
+    curl = ["curl", "-sS", "--cacert", "/tls/ca.crt", "--aws-sigv4", "aws:amz:us-east-1:s3", "--user", f"backup:{secret}"]
+    curl += ["-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]
+    assert "<Status>Enabled" in release.pods["s3-0"].exec(*curl, "https://localhost:9000/backups?versioning=")
+    assert "AccessDenied" in release.pods["s3-0"].exec(*curl, "-X", "PUT", "https://localhost:9000/other")
+
+
 def test_zones_are_racks(release):
     assert set(re.findall(r"/zone\d", release.ashlar("admin report"))) >= {"/zone0", "/zone1", "/zone2"}
 

@@ -4,6 +4,7 @@ import json
 import os
 import shlex
 import shutil
+from functools import partial
 
 import pytest
 from harness.commands import ASHLAR, CHECKOUT, blocks, run, succeeds
@@ -36,7 +37,7 @@ def test_volume_of_another_user_is_named_and_usable_as_that_user(sandbox, tmp_pa
     assert sandbox.configuration["User"] == "900:900"
     (volume := tmp_path / "volume").mkdir(mode=0o755)
     os.chown(volume, 1234, 1234)
-    arguments = shlex.split(blocks(PAGE, "One container")[0].replace("\\\n", "").partition(" ashlar ")[2])
+    arguments = shlex.split(blocks(PAGE, "A trial cluster in one container")[0].replace("\\\n", "").partition(" ashlar ")[2])
     spec = ContainerSpec(sandbox.configuration["Entrypoint"] + arguments, mounts=[Mount(volume, "/srv/ashlar")])
     refused = Container(sandbox, sandbox.add_host(), "refused", spec)
     assert refused.process.wait(120) == 1
@@ -46,6 +47,24 @@ def test_volume_of_another_user_is_named_and_usable_as_that_user(sandbox, tmp_pa
     wait_until("the cluster is ready", lambda: "ashlar is ready" in container.log.read_text(), timeout=120)
     run(*container.exec_command("ashlar", "fs", "--config=/srv/ashlar/client.toml", "put", "/etc/passwd", "/file"))
     assert container.stop() == 0
+
+
+def test_compose_file_for_minio_works_with_the_image(sandbox, tmp_path):
+    (file := tmp_path / "compose.yaml").write_text(blocks(PAGE, "In place of MinIO", "yaml")[0])
+    service = json.loads(run("docker-compose", "--file", file, "config", "--format=json"))["services"]["minio"]
+    # Docker gives a new volume the owner and the mode of its directory in the image.
+    run("cp", "--archive", sandbox.image / "data", volume := tmp_path / "volume")
+    spec = ContainerSpec(sandbox.configuration["Entrypoint"] + service["command"], service["environment"], [Mount(volume, "/data")])
+    s3 = ["curl", "--noproxy", "*", "-sS", "--fail-with-body", "--aws-sigv4", "aws:amz:us-east-1:s3", "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]
+    s3 += ["--user", "{MINIO_ROOT_USER}:{MINIO_ROOT_PASSWORD}".format_map(service["environment"])]
+    for request in (["--upload-file", shutil.which("bash")], ["--output", tmp_path / "copy"]):
+        container = Container(sandbox, host := sandbox.add_host(), "minio", spec)
+        check = container.exec_command(*service["healthcheck"]["test"][1:])
+        wait_until("the container is healthy", partial(succeeds, *check), describe=container.log.read_text)
+        run(*s3, *request, f"http://{host}:9000/docs/object")
+        run(*container.exec_command("ashlar", "admin", "status", "--config", "/data/client.toml"))
+        assert container.stop() == 0
+    run("cmp", shutil.which("bash"), tmp_path / "copy")
 
 
 def test_compose_file_serves_s3_and_keeps_its_data(sandbox, tmp_path):

@@ -107,6 +107,15 @@ signOn:
   #   - {user: etl, uid: 2000, provider: kubernetes, subject: "system:serviceaccount:jobs:spark"}
   trust: []
 
+# Policies, users, keys and buckets, which `ashlar admin apply` creates at each installation and upgrade.
+apply:
+  # The text of the file.
+  file: ""
+  # The texts of the policies and rules that it names, by file name.
+  documents: {}
+  # An existing Secret. Its keys are the files of /secrets, for `secret_file`.
+  secret: ""
+
 # The master key for encryption at rest.
 encryption:
   # An existing Secret with the master key, or with the token of Vault. Only namenodes get its keys, as the files of /encryption.

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Waits for a new cluster, withdraws the identities of its founders, creates the keys of its gateways and of the CSI controller, and
-# trusts the subjects of the chart's values.
+# Waits for a new cluster, withdraws the identities of its founders, creates the keys of its gateways and of the CSI controller,
+# trusts the subjects of the chart's values, and applies their declarations.
 set -euo pipefail
 # shellcheck source=packaging/helm/ashlar/scripts/api.sh
 . /scripts/api.sh
@@ -44,8 +44,11 @@ trust() {
 mapfile -t entries < <(jq --compact-output '.[]' <<<"${TRUST:-[]}")
 for entry in "${entries[@]}"; do trust "$entry"; done
 
-# It is created last, because the pods of the CSI driver start as soon as it exists.
+# It is created after the trust, because the pods of the CSI driver start as soon as it exists.
 if [ -n "${CLIENT_SECRET:-}" ] && ! has_secret "$CLIENT_SECRET"; then
     { grep -E '^(cluster|namenodes|cluster_key) = ' /keys/client.toml && printf '\n[credentials]\ntoken_file = "token"\n'; } >client.toml
     create_secret "$CLIENT_SECRET" client.toml
 fi
+
+# This comes last, so that a mistake in the declarations keeps no pod from starting.
+[ -z "${APPLY_DIGEST:-}" ] || ashlar admin apply /apply/site.toml

@@ -1,7 +1,8 @@
 {{- /* The pod template of a job. Takes (list $ JOB). */}}
 {{- define "ashlar.setupPod" -}}
 {{- $ := first . }}{{ $job := last . }}{{ $role := list $ "setup" }}{{ $prefix := include "ashlar.prefix" $ }}
-{{- $signOn := include "ashlar.signOn" $ | fromJson -}}
+{{- $signOn := include "ashlar.signOn" $ | fromJson }}
+{{- $apply := ternary ($.Values.apply | default dict) dict (eq $job "finish-setup") -}}
 metadata: {{- include "ashlar.podMetadata" $role | nindent 2 }}
 spec:
   {{- include "ashlar.pod" $role | nindent 2 }}
@@ -39,11 +40,29 @@ spec:
         {{- if $signOn.csi }}
         - {name: CSI_USES_TOKENS, value: "true"}
         {{- end }}
+        {{- if $apply.file }}
+        {{- /* The digest gives the job a new name when the declarations change. */}}
+        - {name: APPLY_DIGEST, value: {{ toJson $apply | sha256sum | quote }}}
+        {{- end }}
       volumeMounts: {{- include "ashlar.scriptMounts" $ | nindent 8 }}
+        {{- if $apply.file }}
+        - {name: apply, mountPath: /apply}
+        {{- end }}
+        {{- if $apply.secret }}
+        - {name: apply-secrets, mountPath: /secrets}
+        {{- end }}
       {{- end }}
   volumes:
     {{- include "ashlar.scriptVolumes" $ | nindent 4 }}
     {{- if eq $job "finish-setup" }}{{ include "ashlar.keys" (list $ "cluster") | nindent 4 }}{{ end }}
+    {{- if $apply.file }}
+    - name: apply
+      configMap: {name: {{ $prefix }}-apply}
+    {{- end }}
+    {{- with $apply.secret }}
+    - name: apply-secrets
+      secret: {secretName: {{ quote . }}, defaultMode: 0440}
+    {{- end }}
 {{- end }}
 
 {{- /* The jobs are not hooks, because the pods that `helm install --wait` waits for need their Secrets. */}}
@@ -52,6 +71,13 @@ apiVersion: v1
 kind: ConfigMap
 metadata: {{- include "ashlar.metadata" (list . "scripts") | nindent 2 }}
 data: {{- (.Files.Glob "scripts/*").AsConfig | nindent 2 }}
+{{- if (.Values.apply).file }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {{- include "ashlar.metadata" (list . "apply") | nindent 2 }}
+data: {{- merge (dict "site.toml" .Values.apply.file) (.Values.apply.documents | default dict) | toYaml | nindent 2 }}
+{{- end }}
 ---
 apiVersion: v1
 kind: ServiceAccount
