@@ -149,6 +149,23 @@ install_s3() {
     optional once from_debian s3-debian rclone restic s3fs libfuse2
 }
 
+# The stores from which `ashlar import s3` copies.
+install_s3_sources() {
+    install_cluster
+    optional once conda_environment s3-sources minio-server=2025.01.20.14.49.07 minio-client=2025.08.13.08.35.41 seaweedfs=4.18
+}
+
+# Applications that are written for MinIO, or whose manuals have settings for it. The registry is only unpacked, because its installation
+# would start a service.
+install_s3_applications() {
+    scripts/packages.sh openjdk-17-jdk-headless maven python3-venv
+    [ "$(id -u)" -ne 0 ] || optional scripts/packages.sh postgresql pgbackrest
+    once from_pypi s3-applications pytest==9.2.0 'boto3[crt]==1.45.14' trustme==1.2.1
+    once from_maven minio-java io.minio:minio:9.0.4 com.squareup.okhttp3:okhttp-jvm:5.5.1
+    once from_debian registry docker-registry
+    optional once conda_environment s3-programs s5cmd=2.3.0 opentofu=1.11.5
+}
+
 install_web() { optional scripts/packages.sh chromium chromium-driver fonts-dejavu-core python3-pytest; }
 
 # Without `file`, nbdinfo prints uninitialized memory as the content of an export.
@@ -279,7 +296,7 @@ install_kernel_clients() {
 
 install_bench() {
     scripts/packages.sh curl git iproute2 libfuse3-3 postgresql
-    once conda_environment minio minio-server=2025.01.20.14.49.07
+    install_s3_sources
     once from_debian moosefs moosefs-master moosefs-chunkserver moosefs-client
 }
 

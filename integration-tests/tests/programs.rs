@@ -104,6 +104,16 @@ fn s3_serves_common_clients() -> Result<()> {
 }
 
 #[test]
+fn s3_serves_applications_written_for_minio() -> Result<()> {
+    run("s3/run.sh applications", &[])
+}
+
+#[test]
+fn s3_imports_other_stores() -> Result<()> {
+    run("s3/run.sh migration", &[])
+}
+
+#[test]
 fn s3_serves_only_listed_networks_without_tls() -> Result<()> {
     run("s3/run.sh networks", &[])
 }

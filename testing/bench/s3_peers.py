@@ -84,7 +84,7 @@ def start_ashlar(stores: Stores, binary: str, nodes: int) -> Endpoint:
 def start_minio(stores: Stores) -> Endpoint:
     settings = ["MINIO_UPDATE=off", "MINIO_BROWSER=off", "MINIO_ROOT_USER=bench", "MINIO_ROOT_PASSWORD=benchmark", f"HOME={stores.root}"]
     directory = stores.directory("minio")
-    stores.start("minio", "env", *settings, TOOLS / "minio/bin/minio", "server", f"--address={MINIO_ADDRESS}", directory)
+    stores.start("minio", "env", *settings, TOOLS / "s3-sources/bin/minio", "server", f"--address={MINIO_ADDRESS}", directory)
     return Endpoint(f"http://{MINIO_ADDRESS}", "bench:benchmark", directory).create_bucket()
 
 

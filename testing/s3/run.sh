@@ -12,9 +12,11 @@ fi
 . scripts/cluster.sh
 case $suite in
 matrix) environment=s3-matrix group=s3 ;;
+applications) environment=s3-applications group=s3_applications ;;
 *) environment=s3-clients group=cluster ;;
 esac
 need_tool "$environment/bin/pytest" "$group" "S3 suite $suite"
+[ "$suite" != migration ] || need_tool s3-sources/bin/minio s3_sources "S3 suite $suite"
 tests=testing/s3/$suite
 [ -d "$tests" ] || tests=testing/s3/test_$suite.py
 run_pytest "$tools/$environment/bin/python" "$tests" "${@:2}"

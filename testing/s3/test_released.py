@@ -1,13 +1,14 @@
-"""SSE-C in clusters without a master key, beside version 0.3.0, which has no encryption."""
+"""What released gateways cannot enforce: SSE-C in clusters without a master key, and the policies of users and keys."""
 
 import os
 import re
 import secrets
 
 import pytest
-from harness.releases import RELEASE_0_3, released_program
+from harness.releases import LAST_RELEASE, RELEASE_0_3, released_program
 from s3_calls import read, refused
 from s3_cluster import S3Cluster
+from s3_probes import policy
 from sse_support import customer, listed, new_object, start_upload
 
 KEY = customer(os.urandom(32))
@@ -42,6 +43,27 @@ def test_released_gateway_cannot_use_an_upload_or_its_object(cluster, s3):
     refused(403, "AccessDenied", released.copy_object, **other, CopySource=name)
     refused(403, "AccessDenied", released.upload_part_copy, **start_upload(s3, other), PartNumber=1, CopySource=name)
     assert read(s3, **name, **KEY) == b"secret"
+
+
+@pytest.mark.parametrize("release", [RELEASE_0_3, LAST_RELEASE])
+def test_released_gateway_refuses_the_keys_that_a_policy_restricts(cluster, tmp_path, release):
+    (file := tmp_path / "policy.json").write_text(policy(("Allow", "*", "*")))
+    cluster.run("admin", "s3-policy", "put", "all", file)
+    endpoint = cluster.start_s3(name=f"s3-{release}", program=released_program(release))
+    cluster.run("admin", "group", "add", group := f"group-{release}")
+    cluster.run("admin", "group", "set", group, "--policies=all")
+    gid = next(found["gid"] for found in cluster.json("admin", "group", "ls") if found["name"] == group)
+    for number, change in enumerate(["", "key", "--policies=all", "--s3-only=true", f"--groups={gid}"]):
+        uid = (6000 if release == RELEASE_0_3 else 7000) + number
+        cluster.run("admin", "user", "add", name := f"user-{uid}", f"--uid={uid}")
+        if change.startswith("--"):
+            cluster.run("admin", "user", "set", name, change)
+        key = cluster.json("admin", "key", "create", f"--user={name}", *([f"--policy={file}"] if change == "key" else []))
+        client = cluster.client(endpoint, (key["access_key"], key["secret_key"]))
+        if change:
+            refused(403, "InvalidAccessKeyId", client.list_buckets)
+        else:
+            assert client.list_buckets()["Buckets"] == []
 
 
 def test_customer_keys_need_cluster_level_4(tmp_path):

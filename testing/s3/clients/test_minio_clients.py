@@ -44,8 +44,15 @@ def with_domain(cluster):
 def test_ranges_of_an_empty_object(s3, wire, bucket):
     s3.put_object(Bucket=bucket, Key="empty", Body=b"")
     refusal = expect(wire.request("GET", f"/{bucket}/empty", headers={"range": "bytes=0-8388607"}), 416, "InvalidRange")
+    assert refusal[1]["content-type"] == "application/xml"
     assert (element("ActualObjectSize", refusal), element("RangeRequested", refusal)) == ("0", "bytes=0-8388607")
     assert expect(wire.request("GET", f"/{bucket}/empty", headers={"range": "bytes=-1"}), 200)[2] == b""
+
+
+def test_checksum_algorithm_may_be_in_lower_case(wire, bucket):
+    created = expect(wire.request("POST", f"/{bucket}/key?uploads", headers={"x-amz-checksum-algorithm": "crc32c"}), 200)
+    assert created[1]["x-amz-checksum-algorithm"] == "CRC32C"
+    expect(wire.request("DELETE", f"/{bucket}/key?uploadId={element('UploadId', created)}"), 204)
 
 
 def test_new_objects_are_named_by_their_urls(cluster, s3, wire, with_domain, bucket):
