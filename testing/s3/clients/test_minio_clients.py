@@ -145,6 +145,11 @@ def test_other_host_is_a_bucket_only_if_it_exists(s3, with_domain, bucket):
     assert expect(get(site, "/k"), 200)[2] == b"by host"
     remove_bucket(s3, site)
 
+    # No bucket can take the requests for a listed name.
+    s3.create_bucket(Bucket=DOMAIN)
+    assert expect(get(DOMAIN, f"/{bucket}/k"), 200)[2] == b"by path"
+    remove_bucket(s3, DOMAIN)
+
 
 @pytest.mark.parametrize("extension", ["<ExcludedPrefixes><Prefix>tmp/*</Prefix></ExcludedPrefixes>", "<ExcludeFolders>true</ExcludeFolders>", "<MFADelete>Enabled</MFADelete>"])
 def test_unknown_elements_are_refused_unless_they_request_nothing(s3, wire, extension):

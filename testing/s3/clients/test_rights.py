@@ -63,6 +63,17 @@ def test_each_operation_needs_exactly_its_actions(cluster, s3, tmp_path, kind):
         assert {name: results for name, results in found.items() if results[0] != results[1]} == {}
 
 
+@pytest.mark.parametrize("kind", ["key of the superuser", "group"])
+def test_presigned_urls_and_forms_are_restricted_too(cluster, s3, tmp_path, kind):
+    bucket = new_bucket(s3)
+    client = cluster.client(key=new_key(cluster, tmp_path, kind, ("Allow", "PutObject", f"{bucket}/open")))
+    curl = ["curl", "--noproxy", "*", "--silent", "--output", tmp_path / "body", "--write-out", "%{http_code}"]
+    for key, expected in {"open": ["200", "204"], "closed": ["403", "403"]}.items():
+        url, form = client.generate_presigned_url("put_object", {"Bucket": bucket, "Key": key}), client.generate_presigned_post(bucket, key)
+        fields = [word for name, value in form["fields"].items() for word in ("--form-string", f"{name}={value}")]
+        assert [run(*curl, "--upload-file", __file__, url), run(*curl, *fields, "--form", f"file=@{__file__}", form["url"])] == expected
+
+
 def test_listing_of_buckets_shows_those_that_are_granted(cluster, s3, tmp_path):
     granted, _ = new_bucket(s3), new_bucket(s3)
     for kind in ("key", "group"):

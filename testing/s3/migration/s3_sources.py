@@ -1,5 +1,6 @@
 """The stores from which the tests import, and the comparison of two stores."""
 
+import base64
 import hashlib
 import os
 import subprocess
@@ -16,7 +17,8 @@ from s3_cluster import S3Client, S3Cluster
 PROGRAMS = TOOLS / "s3-sources/bin"
 ROOT_KEY = ("minioadmin", "the-root-secret")
 HEAD_FIELDS = ["ContentLength", "ContentType", "CacheControl", "ContentDisposition", "ContentEncoding", "ContentLanguage", "ExpiresString",
-               "ETag", "LastModified", "ObjectLockMode", "ObjectLockRetainUntilDate", "ObjectLockLegalHoldStatus", "ChecksumCRC32"]
+               "ETag", "LastModified", "ObjectLockMode", "ObjectLockRetainUntilDate", "ObjectLockLegalHoldStatus", "ChecksumCRC32",
+               "ServerSideEncryption"]
 
 
 class Source:
@@ -46,7 +48,8 @@ class Source:
 class Minio(Source):
     def __init__(self, cluster: S3Cluster) -> None:
         port = reserve_ports()
-        variables = {"MINIO_ROOT_USER": ROOT_KEY[0], "MINIO_ROOT_PASSWORD": ROOT_KEY[1], "MINIO_BROWSER": "off", "MINIO_UPDATE": "off"}
+        variables = {"MINIO_ROOT_USER": ROOT_KEY[0], "MINIO_ROOT_PASSWORD": ROOT_KEY[1], "MINIO_BROWSER": "off", "MINIO_UPDATE": "off",
+                     "MINIO_KMS_SECRET_KEY": f"key:{base64.b64encode(os.urandom(32)).decode()}"}
         super().__init__(cluster, "minio", port, ["minio", "server", str(cluster.root / "minio"), f"--address=127.0.0.1:{port}"], variables)
         self.mc("alias", "set", "old", self.endpoint, *ROOT_KEY)
 
