@@ -50,7 +50,7 @@ pub use condition::Condition;
 pub use encryption::{CUSTOMER_KEY_MARK, customer_key_attributes};
 pub use listing::{ClassifiedKeyPage, KeyItem, KeyPage, ListKeys};
 pub(crate) use notifications::DELIVERY_LEVEL;
-pub use origin::ObjectOrigin;
+pub use origin::{ImportState, ObjectOrigin};
 pub use properties::{Algorithm, Checksum, Properties};
 pub use reader::ObjectReader;
 pub use sparse::SparseObjectWriter;

@@ -24,7 +24,7 @@ const CLIENT: Layers = &[
     ("objects", &["model", "metadata", "client", "files"]),
     ("admin", &["model", "metadata", "client"]),
     ("snapshot_copy", &["model", "metadata", "client", "files", "objects", "admin"]),
-    ("health", &["model", "client", "files", "snapshot_copy", "admin"]),
+    ("health", &["model", "client", "files", "objects", "snapshot_copy", "admin"]),
 ];
 
 const S3_GATEWAY: Layers = &[

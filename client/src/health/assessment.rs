@@ -113,6 +113,8 @@ pub struct Assessment {
     pub(super) refused_hosts: BTreeMap<String, String>,
     /// The restores that [`Self::probe`] has found unfinished.
     pub(super) interrupted_restores: Vec<InterruptedRestore>,
+    /// The buckets whose import [`Self::probe`] has found unfinished.
+    pub(super) unfinished_imports: Vec<String>,
     /// The errors of [`Self::probe`].
     pub(super) failed_writes: BTreeMap<NodeId, Rejection>,
 }
@@ -150,6 +152,7 @@ impl From<Facts> for Assessment {
             expiring_trash: Vec::new(),
             refused_hosts: BTreeMap::new(),
             interrupted_restores: Vec::new(),
+            unfinished_imports: Vec::new(),
             failed_writes: BTreeMap::new(),
         }
     }

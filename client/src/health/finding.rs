@@ -153,6 +153,8 @@ pub enum Cause {
     InterruptedRestore,
     /// Records that a target has refused wait in its directory for them.
     RefusedNotifications,
+    /// The import of a bucket from another store has not had its last round.
+    UnfinishedImport,
 }
 
 impl Cause {
@@ -228,6 +230,7 @@ impl Cause {
             Self::Overload => "overload",
             Self::ExpiringTrash => "expiring trash",
             Self::InterruptedRestore => "interrupted restore",
+            Self::UnfinishedImport => "unfinished import",
         }
     }
 }

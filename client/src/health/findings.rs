@@ -6,6 +6,7 @@ mod agreement;
 mod classes;
 mod datanodes;
 pub(super) mod files;
+mod imports;
 mod incidents;
 mod keyring;
 mod links;
@@ -101,6 +102,7 @@ impl Assessment {
         self.check_trash(&mut findings);
         self.check_snapshots(&mut findings);
         self.check_lifecycle(&mut findings);
+        self.check_imports(&mut findings);
         self.check_notifications(&mut findings);
         self.check_incidents(&mut findings);
         self.check_reconciliation(&mut findings);

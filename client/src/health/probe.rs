@@ -15,6 +15,7 @@ use crate::boxed;
 use crate::client::Client;
 use crate::files::writer;
 use crate::model::config::Config;
+use crate::objects::ImportState;
 use crate::snapshot_copy::restore;
 
 /// The timeout of a test write. It exceeds the default of `slow_hop_after`.
@@ -48,6 +49,19 @@ impl Assessment {
         let results = stream::iter(inodes).map(|inode| restore::find_interrupted(client, inode));
         let results: Vec<_> = results.buffered(MAX_CONCURRENT_QUERIES).collect().await;
         self.interrupted_restores = results.into_iter().flatten().flatten().collect();
+    }
+
+    /// Takes a query for each bucket with attributes. A user who is not the superuser finds none.
+    async fn find_unfinished_imports(&mut self, client: &Client) {
+        let objects = &client.objects();
+        let mut buckets = objects.buckets().await.unwrap_or_default();
+        buckets.retain(|bucket| !bucket.attributes.no_xattrs);
+        let results = stream::iter(buckets).map(|bucket| async move {
+            let state = objects.import_state(bucket.attributes.inode).await;
+            matches!(state, Ok(Some(ImportState::Running))).then_some(bucket.name)
+        });
+        let results: Vec<_> = results.buffered(MAX_CONCURRENT_QUERIES).collect().await;
+        self.unfinished_imports = results.into_iter().flatten().collect();
     }
 
     #[boxed]
@@ -85,6 +99,7 @@ impl Assessment {
             stream::iter(targets).map(&write).buffer_unordered(MAX_CONCURRENT_WRITES).collect().await;
         self.failed_writes.extend(failures.into_iter().flatten());
         self.find_interrupted_restores(&client).await;
+        self.find_unfinished_imports(&client).await;
         if let Err(error) = client.close().await {
             tracing::debug!(%error, "cannot close the session");
         }

@@ -1,11 +1,26 @@
-//! Stores copies of versions and delete markers with the times that they have in another store.
+//! Imports from another store: copies that keep their times, and the progress of each bucket.
 
 use proto::v1;
 use proto::v1::op::Kind as Op;
-use types::Timestamp;
+use types::{InodeId, Timestamp};
 
 use super::{ObjectVersion, Objects, display_name, key};
 use crate::model::error::Error;
+
+/// The attribute of a bucket's directory that says `running`, or `finished` and the number of omissions.
+const IMPORT_STATE: &[u8] = b"trusted.s3.import";
+
+/// How far the import of a bucket has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ImportState {
+    /// Its copies are not verified, and lack their locks.
+    Running,
+    /// All of its copies have been compared with their originals.
+    Finished {
+        /// The number of objects and settings that were left out.
+        omitted: u64,
+    },
+}
 
 /// What a version or a delete marker was in the store that it is copied from, created by [`Objects::origin`].
 ///
@@ -16,6 +31,24 @@ pub struct ObjectOrigin {
 }
 
 impl Objects {
+    /// Returns the state of the import into the directory of a bucket, if there has been one. Requires the superuser.
+    pub async fn import_state(&self, directory: InodeId) -> Result<Option<ImportState>, Error> {
+        let parse = |value: Vec<u8>| match String::from_utf8_lossy(&value).strip_prefix("finished ") {
+            Some(count) => ImportState::Finished { omitted: count.parse().unwrap_or(1) },
+            None => ImportState::Running,
+        };
+        Ok(self.attribute(directory, IMPORT_STATE).await?.map(parse))
+    }
+
+    /// Records the state that [`Self::import_state`] returns.
+    pub async fn set_import_state(&self, directory: InodeId, state: ImportState) -> Result<(), Error> {
+        let value = match state {
+            ImportState::Running => "running".to_owned(),
+            ImportState::Finished { omitted } => format!("finished {omitted}"),
+        };
+        self.set_attribute(directory, IMPORT_STATE, Some(value.as_bytes())).await
+    }
+
     /// Describes an original by its time, and by whether it is the null version of its key.
     ///
     /// # Errors

@@ -3,7 +3,8 @@
 use client::health::{Assessment, Cause, DetailedOverview, Health};
 
 /// The causes whose findings name files, directories or buckets.
-const CAUSES_WITH_PATHS: [Cause; 12] = [
+const CAUSES_WITH_PATHS: [Cause; 13] = [
+    Cause::UnfinishedImport,
     Cause::InterruptedRestore,
     Cause::ExpiringTrash,
     Cause::StuckFile,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use client::objects::{BucketSetting, ListKeys, Objects, Versioning};
+use client::objects::{BucketSetting, ImportState, ListKeys, Objects, Versioning};
 use client::{Attributes, Bandwidth, Client, Quota, User};
 use s3_gateway::{BucketPlace, documents};
 use tokio::sync::Semaphore;
@@ -15,10 +15,6 @@ use crate::objects::{BucketJob, PassKind, SharedResources, check_objects, run_pa
 use crate::report::{Finding, FindingKind, ImportError, ImportObserver, ImportTotals};
 use crate::source::{S3Source, SourceError};
 
-/// The attribute of a bucket's directory that says `running`, or `finished` and the number of omissions.
-const STATE_ATTRIBUTE: &[u8] = b"trusted.s3.import";
-const RUNNING: &str = "running";
-const FINISHED: &str = "finished ";
 /// The number of long streams at a time.
 const MAX_STREAMS: usize = 8;
 
@@ -200,13 +196,9 @@ impl Importer {
             }
             found => found?.attributes,
         };
-        let state = objects
-            .attribute(directory.inode, STATE_ATTRIBUTE)
-            .await?
-            .map(|state| String::from_utf8_lossy(&state).into_owned());
-        Ok(match state.as_deref().map(|state| state.strip_prefix(FINISHED)) {
-            Some(Some(count)) if self.options.mode != ImportMode::Check => {
-                TargetBucket::Finished { omitted: count.parse().unwrap_or(1) }
+        Ok(match objects.import_state(directory.inode).await? {
+            Some(ImportState::Finished { omitted }) if self.options.mode != ImportMode::Check => {
+                TargetBucket::Finished { omitted }
             }
             Some(_) => TargetBucket::Usable(directory.into()),
             // Any user can create a bucket, and must not get the data by choosing its name.
@@ -250,7 +242,7 @@ impl Importer {
         }
         let details = objects.bucket_details(name).await?;
         let directory = details.bucket.attributes;
-        objects.set_attribute(directory.inode, STATE_ATTRIBUTE, Some(RUNNING.as_bytes())).await?;
+        objects.set_import_state(directory.inode, ImportState::Running).await?;
         if settings.is_encrypted && client.directory_key(directory.inode).await?.is_none() {
             client.set_directory_key(directory.inode, Some(documents::S3_KEY)).await?;
         }
@@ -351,8 +343,8 @@ impl Importer {
         {
             self.refuse_setting(name, "lifecycle rules", error)?;
         }
-        let state = format!("{FINISHED}{}", self.totals.omitted - before.omitted);
-        Ok(objects.set_attribute(directory.inode, STATE_ATTRIBUTE, Some(state.as_bytes())).await?)
+        let state = ImportState::Finished { omitted: self.totals.omitted - before.omitted };
+        Ok(objects.set_import_state(directory.inode, state).await?)
     }
 
     fn refuse_setting(&mut self, name: &str, setting: &str, error: client::Error) -> Result<(), ImportError> {

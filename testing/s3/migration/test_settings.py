@@ -2,6 +2,7 @@
 
 import json
 import os
+import shlex
 
 import botocore
 import pytest
@@ -52,3 +53,13 @@ def test_wrong_archive_is_named_and_nothing_is_written(cluster, minio, tmp_path,
     (archive := tmp_path / "accounts.zip").write_bytes({"empty": b"", "truncated": content[:-30], "of buckets": content}[kind])
     assert str(archive) in minio.run_import(f"--accounts={archive}", f"--output={tmp_path}/output", status=2)
     assert not (tmp_path / "output").exists()
+
+
+def test_doctor_names_a_bucket_until_its_import_is_finished(cluster, minio):
+    finished, abandoned = new_bucket(minio.s3), new_bucket(minio.s3)
+    minio.run_import(f"--bucket={finished}", f"--bucket={abandoned}")
+    [finding] = cluster.findings("unfinished-import", finished)
+    minio.run_import(*shlex.split(finding["commands"][0].partition(" SOURCE ")[2]))
+    assert not cluster.findings("unfinished-import", finished) and cluster.findings("unfinished-import", abandoned)
+    cluster.run("fs", "setfattr", "-x", "trusted.s3.import", f"/s3/{abandoned}")
+    assert not cluster.findings("unfinished-import", abandoned)
