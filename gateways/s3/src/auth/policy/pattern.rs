@@ -1,6 +1,7 @@
 //! Wildcard patterns: `*` matches any sequence of characters, `?` one character, and a variable a value of the request.
 
 use std::borrow::Cow;
+use std::str::Chars;
 
 use super::facts::{ConditionKey, ConditionKeyType};
 
@@ -85,25 +86,24 @@ impl WildcardPattern {
     /// On a mismatch, the most recent `*` consumes one more character. Backtracking to an earlier `*` is never
     /// necessary, because the later one can consume the same characters.
     pub(crate) fn matches(&self, text: &str) -> bool {
-        let text: Vec<char> = text.chars().collect();
         let mut token_index = 0;
-        let mut text_index = 0;
-        let mut star: Option<(usize, usize)> = None;
-        while text_index < text.len() {
+        let mut rest = text;
+        // The token after the most recent `*`, and the text that this has not consumed.
+        let mut star: Option<(usize, Chars<'_>)> = None;
+        while let Some(character) = rest.chars().next() {
             match self.0.get(token_index) {
                 Some(PatternToken::Any) => {
-                    star = Some((token_index, text_index));
                     token_index += 1;
+                    star = Some((token_index, rest.chars()));
                 }
-                Some(token) if *token == PatternToken::One || *token == PatternToken::Literal(text[text_index]) => {
+                Some(token) if *token == PatternToken::One || *token == PatternToken::Literal(character) => {
                     token_index += 1;
-                    text_index += 1;
+                    rest = &rest[character.len_utf8()..];
                 }
                 Some(_) | None => {
-                    let Some((star_index, star_end)) = star else { return false };
-                    star = Some((star_index, star_end + 1));
-                    token_index = star_index + 1;
-                    text_index = star_end + 1;
+                    let Some((after_star, unconsumed)) = &mut star else { return false };
+                    unconsumed.next();
+                    (token_index, rest) = (*after_star, unconsumed.as_str());
                 }
             }
         }
