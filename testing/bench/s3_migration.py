@@ -25,7 +25,9 @@ from stores import Stores
 MINIO_KEY = ("bench", "benchmark")
 # The number of objects and their KiB, by bucket.
 BUCKETS = {"small": (10_000, 4), "large": (32, 32 << 10)}
-POLICY_REQUESTS = 20_000
+# The difference is smaller than the noise of one sample, so there are many short ones, in turn.
+POLICY_REQUESTS = 4000
+POLICY_SAMPLES = 25
 
 
 def send(address: str, key: tuple[str, str], workload: Workload, count: int) -> None:
@@ -69,7 +71,7 @@ def measure_copies(ashlar: str, root: Path, runs: int) -> list[Measurement]:
     return results
 
 
-def measure_policy(cluster: Cluster, runs: int) -> list[Measurement]:
+def measure_policy(cluster: Cluster) -> list[Measurement]:
     """Reads one object as its owner, and as a user whose policy has ten statements, of which the last applies."""
     statements = [{"Effect": "Allow", "Action": ["s3:PutObject", "s3:GetObject"], "Resource": f"arn:aws:s3:::team-{number}/*"} for number in range(10)]
     (file := cluster.root / "team.json").write_text(json.dumps({"Statement": statements}))
@@ -82,7 +84,7 @@ def measure_policy(cluster: Cluster, runs: int) -> list[Measurement]:
     send(address, keys["without a policy"], lambda connection, _: connection.request("PUT", "/team-9"), 1)
     send(address, keys["without a policy"], lambda connection, _: connection.request("PUT", "/team-9/key", bytes(4096)), 1)
     costs = defaultdict(list)
-    for column, key in list(keys.items()) * runs:
+    for column, key in list(keys.items()) * POLICY_SAMPLES:
         before = cluster.cpu_seconds()
         send(address, key, lambda connection, _: connection.request("GET", "/team-9/key"), POLICY_REQUESTS)
         costs[column].append((cluster.cpu_seconds() - before) * 1e6 / POLICY_REQUESTS)
@@ -92,7 +94,7 @@ def measure_policy(cluster: Cluster, runs: int) -> list[Measurement]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("ashlar", help="the binary to measure")
-    parser.add_argument("--runs", type=int, default=3, help="the number of samples of each figure")
+    parser.add_argument("--runs", type=int, default=3, help="the number of samples of each copy")
     arguments = parser.parse_args()
     if not os.environ.get("ASHLAR_ISOLATED"):
         sys.exit("the benchmark needs a network namespace; run it with scripts/isolate.sh as root")
@@ -100,7 +102,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory(prefix="ashlar-bench-") as root, Stores(arguments.ashlar, Path(root)) as stores:
         start_minio(stores)
         copies = measure_copies(arguments.ashlar, Path(root), arguments.runs)
-        costs = measure_policy(stores.start_ashlar("policies", 1), arguments.runs)
+        costs = measure_policy(stores.start_ashlar("policies", 1))
     print(tables.comparison(copies), tables.comparison(costs), sep="\n", end="", file=sys.stderr)
 
 
