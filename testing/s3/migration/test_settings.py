@@ -63,3 +63,13 @@ def test_doctor_names_a_bucket_until_its_import_is_finished(cluster, minio):
     assert not cluster.findings("unfinished-import", finished) and cluster.findings("unfinished-import", abandoned)
     cluster.run("fs", "setfattr", "-x", "trusted.s3.import", f"/s3/{abandoned}")
     assert not cluster.findings("unfinished-import", abandoned)
+
+
+def test_quota_applies_after_the_last_round(cluster, s3, minio):
+    bucket = new_bucket(minio.s3)
+    minio.s3.put_object(Bucket=bucket, Key="old", Body=bytes(600_000))
+    minio.mc("quota", "set", f"old/{bucket}", "--size=1MiB")
+    minio.mc("admin", "cluster", "bucket", "export", "old")
+    minio.run_import(f"--bucket={bucket}", "--finish", f"--settings={cluster.root}/old-bucket-metadata.zip")
+    s3.put_object(Bucket=bucket, Key="fits", Body=bytes(300_000))
+    refused(403, "QuotaExceeded", s3.put_object, Bucket=bucket, Key="too-much", Body=bytes(300_000))
