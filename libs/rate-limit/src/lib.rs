@@ -25,6 +25,7 @@ impl Rate {
 /// A token bucket for each client.
 #[derive(Debug)]
 pub struct RateLimiter<K> {
+    per_second: u32,
     /// The time in which one attempt is earned.
     interval: Duration,
     /// The time in which an empty bucket fills.
@@ -44,11 +45,35 @@ impl<K: Eq + Hash> RateLimiter<K> {
     pub fn new(rate: Rate) -> Self {
         let interval = Duration::from_secs(1) / rate.per_second;
         let buckets = Mutex::new(Buckets { full_at: HashMap::new(), last_sweep: None });
-        Self { interval, capacity: interval * rate.burst, buckets }
+        Self { per_second: rate.per_second, interval, capacity: interval * rate.burst, buckets }
     }
 
     /// Counts an attempt of a client. Returns `false`, and counts nothing, if it exceeds the rate.
     pub fn admit(&self, client: K, now: Instant) -> bool {
+        self.update(client, now, |full_at| {
+            let is_admitted = *full_at + self.interval <= now + self.capacity;
+            if is_admitted {
+                *full_at += self.interval;
+            }
+            is_admitted
+        })
+    }
+
+    /// Returns an attempt that [`Self::admit`] has counted.
+    pub fn refund(&self, client: K, now: Instant) {
+        self.update(client, now, |full_at| *full_at = full_at.checked_sub(self.interval).unwrap_or(now));
+    }
+
+    /// Counts any number of units, even beyond the rate. Returns the time after which the client has earned all that it has used.
+    pub fn charge(&self, client: K, units: f64, now: Instant) -> Duration {
+        self.update(client, now, |full_at| {
+            *full_at += Duration::from_secs_f64(units / f64::from(self.per_second));
+            full_at.saturating_duration_since(now + self.capacity)
+        })
+    }
+
+    /// Calls `change` with the time at which the bucket of a client is full again, which is at least `now`.
+    fn update<T>(&self, client: K, now: Instant, change: impl FnOnce(&mut Instant) -> T) -> T {
         let mut buckets = self.buckets.lock();
         if buckets.last_sweep.is_none_or(|last| now.duration_since(last) >= Duration::from_secs(1)) {
             buckets.full_at.retain(|_, full_at| *full_at > now);
@@ -57,12 +82,8 @@ impl<K: Eq + Hash> RateLimiter<K> {
         let client = Some(client);
         let has_bucket = buckets.full_at.len() < MAX_CLIENTS || buckets.full_at.contains_key(&client);
         let full_at = buckets.full_at.entry(client.filter(|_| has_bucket)).or_insert(now);
-        let next = (*full_at).max(now) + self.interval;
-        let is_admitted = next <= now + self.capacity;
-        if is_admitted {
-            *full_at = next;
-        }
-        is_admitted
+        *full_at = now.max(*full_at);
+        change(full_at)
     }
 }
 
@@ -92,6 +113,26 @@ mod tests {
         assert_eq!(admitted(&limiter, 2, start), 3, "clients are independent");
         assert_eq!(admitted(&limiter, 1, start + Duration::from_millis(200)), 2);
         assert_eq!(admitted(&limiter, 1, start + Duration::from_secs(60)), 3);
+    }
+
+    #[test]
+    fn charge_beyond_the_burst_is_a_debt() {
+        let limiter = RateLimiter::new(RATE);
+        let start = Instant::now();
+        assert_eq!(limiter.charge(1, 2.5, start), Duration::ZERO);
+        assert_eq!(limiter.charge(1, 20.0, start), Duration::from_millis(1950));
+        assert_eq!(limiter.charge(1, 0.0, start + Duration::from_secs(1)), Duration::from_millis(950));
+        assert_eq!(admitted(&limiter, 1, start + Duration::from_secs(1)), 0);
+    }
+
+    #[test]
+    fn refund_never_exceeds_the_burst() {
+        let limiter = RateLimiter::new(RATE);
+        let start = Instant::now();
+        limiter.refund(1, start);
+        assert_eq!(admitted(&limiter, 1, start), 3);
+        limiter.refund(1, start);
+        assert_eq!(admitted(&limiter, 1, start), 1);
     }
 
     #[test]

@@ -4,6 +4,8 @@
 
 mod queue;
 mod streak;
+mod usage;
+mod usage_table;
 
 use std::collections::BTreeSet;
 
@@ -12,6 +14,7 @@ use prometheus_client::registry::Registry;
 
 pub use queue::{QueueGauge, QueueGauges, QueuedGuard};
 pub use streak::RefusalStreak;
+pub use usage::{OTHER, UsageCounter, UsageMetrics, without_usage};
 
 /// The upper bounds of the latency buckets, in seconds.
 const LATENCY_BUCKETS: [f64; 14] =
