@@ -27,6 +27,7 @@ fn main() -> std::io::Result<()> {
         "sign_on",
         "snapshots",
         "stripes",
+        "usage",
         "versions",
     ]
     .map(|name| root.join(format!("ashlar/v1/{name}.proto")));

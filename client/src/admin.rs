@@ -3,6 +3,7 @@
 mod account_lifecycle;
 pub(crate) mod account_transfer;
 pub(crate) mod accounts;
+pub(crate) mod activity;
 pub(crate) mod audit;
 pub(crate) mod backup;
 pub(crate) mod balance;
@@ -30,6 +31,7 @@ pub(crate) mod status;
 pub(crate) mod stripes;
 pub(crate) mod time;
 pub(crate) mod upgrade;
+pub(crate) mod usage;
 pub(crate) mod users;
 pub(crate) mod volumes;
 pub(crate) mod writable;

@@ -299,6 +299,11 @@ impl Client {
         self.with_parts(self.0.metadata.verbatim(wire::principal(&self.0.config.user)), self.0.config.clone())
     }
 
+    /// Returns the uid whose shares and usage the operations of this handle count for.
+    pub(crate) fn requester(&self) -> u32 {
+        self.0.metadata.requester().unwrap_or(self.0.config.user.uid)
+    }
+
     /// Returns the handle that made the connection. It lives as long as any handle that is derived from it.
     pub(crate) fn origin(&self) -> &Self {
         self.0.origin.as_ref().unwrap_or(self)

@@ -55,6 +55,7 @@ use async_recursion::async_recursion as boxed;
 pub use admin::Admin;
 pub use admin::account_transfer::AccountExport;
 pub use admin::accounts::{DirectoryLookup, FoundAccounts};
+pub use admin::activity::{ClientActivity, LoadSample, UserActivity};
 pub use admin::audit::AuditEntry;
 pub use admin::backup::Backup;
 pub use admin::balance::{BalanceOptions, BalanceOutline, BalanceVolume};
@@ -89,6 +90,7 @@ pub use admin::status::{
 };
 pub use admin::stripes::{BacklogReason, CodingBacklog, StripeCount, StripeSummary};
 pub use admin::upgrade::{NodeLevel, UpgradeStatus};
+pub use admin::usage::{DirectoryUsage, RequestedAmounts, StoredAmounts, UsageReport, UserUsage};
 pub use admin::users::{NamedUser, UserChange};
 pub use admin::volumes::{VolumeDetails, VolumeDrain};
 pub use admin::writable::{Writable, WriteRefusal};

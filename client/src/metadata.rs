@@ -19,12 +19,14 @@ pub(crate) mod precondition;
 mod reply_kind;
 pub(crate) mod sign_on;
 pub(crate) mod snapshots;
+mod user_shares;
 pub(crate) mod watching;
 
 use std::ops::RangeInclusive;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use fair_share::FairPermit;
 use nonpoison::Mutex;
 use proto::v1;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -35,7 +37,7 @@ use types::{ClusterId, ClusterLevel, Code, Reason, SessionId};
 
 use crate::boxed;
 use crate::model::attributes::{Attributes, Defaults};
-use crate::model::config::{Config, ReadFrom};
+use crate::model::config::{Config, ReadFrom, User};
 use crate::model::error::Fault;
 use crate::model::named_key::KeyName;
 use crate::model::wire;
@@ -49,6 +51,7 @@ use file_keys::FileKeyCache;
 use operations::LatestIndex;
 use precondition::SharedPrecondition;
 use snapshots::SnapshotInodes;
+use user_shares::UserShares;
 use watching::ClientWatches;
 
 /// The maximum number of operations that are queued for a connection task.
@@ -93,6 +96,8 @@ pub(crate) struct MetadataRequest {
     precondition: Option<SharedPrecondition>,
     deadline: Instant,
     reply_sender: oneshot::Sender<Result<SessionReply, Fault>>,
+    /// Its place in the share of its user. The connection frees it, because the caller may be suspended.
+    share: Option<FairPermit>,
 }
 
 /// A handle that sends operations to the connection tasks and waits for the replies.
@@ -115,6 +120,7 @@ pub(crate) struct Metadata {
     relay: Option<Arc<v1::Relay>>,
     precondition: Option<SharedPrecondition>,
     watching: Arc<ClientWatches>,
+    shares: Arc<UserShares>,
     deferral: Arc<OnceLock<Arc<Deferral>>>,
     connector: NamenodeConnector,
     snapshot_inodes: Arc<SnapshotInodes>,
@@ -137,11 +143,13 @@ impl Metadata {
         let watching = Arc::<ClientWatches>::default();
         let latest_index = Arc::<LatestIndex>::default();
         let file_keys = Arc::<FileKeyCache>::default();
+        let shares = Arc::<UserShares>::default();
         let leader_channels = LeaderChannels {
             leader_sender,
             session_sender,
             handshake_sender: Some(handshake_sender),
             watching: watching.clone(),
+            shares: shares.clone(),
             file_keys: file_keys.clone(),
         };
         let connection = NamenodeConnection::new(
@@ -190,6 +198,7 @@ impl Metadata {
             relay: None,
             precondition: None,
             watching,
+            shares,
             deferral: Arc::default(),
             connector,
             snapshot_inodes: Arc::default(),
@@ -209,6 +218,17 @@ impl Metadata {
     pub(crate) fn verbatim(&self, stream_principal: v1::Principal) -> Self {
         let principal = self.principal.as_deref().cloned().unwrap_or(stream_principal);
         Self { principal: Some(Arc::new(v1::Principal { verbatim: true, ..principal })), ..self.clone() }
+    }
+
+    /// Returns a handle whose operations count for `requester`. `user` is the principal of this handle.
+    pub(crate) fn requested_by(&self, requester: u32, user: &User) -> Self {
+        let principal = self.principal.as_deref().cloned().unwrap_or_else(|| wire::principal(user));
+        Self { principal: Some(Arc::new(v1::Principal { requester: Some(requester), ..principal })), ..self.clone() }
+    }
+
+    /// Returns the uid that the operations count for, or `None` if they are of the stream's principal.
+    pub(crate) fn requester(&self) -> Option<u32> {
+        self.principal.as_ref().map(|principal| principal.requester.unwrap_or(principal.uid))
     }
 
     /// Returns a handle for committing blocks that are encrypted under `key`.
@@ -514,21 +534,25 @@ impl Metadata {
         scope: Scope,
     ) -> Result<SessionReply, Fault> {
         let deadline = Instant::now() + self.op_timeout;
+        // The probes of a cache wait for no user.
+        let user = self.requester().filter(|_| !matches!(op, v1::op::Kind::KeepAlive(_)));
         let (reply_sender, reply_receiver) = oneshot::channel();
         let relay = self.relay_for_op(&op, scope);
         let precondition = self.precondition_for(&op).cloned();
-        let request = MetadataRequest {
-            op,
-            scope,
-            principal: self.principal.clone(),
-            relay,
-            precondition,
-            deadline,
-            reply_sender,
+        let admission = async {
+            let share = match user {
+                Some(user) => self.shares.acquire(user, scope).await,
+                None => None,
+            };
+            requests.reserve().await.map(|slot| (share, slot))
         };
-        match tokio::time::timeout_at(deadline, requests.send(request)).await {
-            // No timeout is needed here: the connection fails the request at its deadline.
-            Ok(Ok(())) => reply_receiver.await.unwrap_or(Err(Fault::Closed)),
+        match tokio::time::timeout_at(deadline, admission).await {
+            Ok(Ok((share, slot))) => {
+                let principal = self.principal.clone();
+                slot.send(MetadataRequest { op, scope, principal, relay, precondition, deadline, reply_sender, share });
+                // No timeout is needed here: the connection fails the request at its deadline.
+                reply_receiver.await.unwrap_or(Err(Fault::Closed))
+            }
             Ok(Err(_)) => Err(Fault::Closed),
             Err(_) => {
                 Err(Fault::NoAnswer { after: self.op_timeout, reason: "too many operations are waiting".to_owned() })
@@ -548,6 +572,7 @@ impl Metadata {
             relay: None,
             precondition: None,
             reply_sender,
+            share: None,
         };
         self.requests.send(request).await.map_err(|_| Fault::Closed)?;
         reply_receiver.await.unwrap_or(Err(Fault::Closed))

@@ -178,6 +178,15 @@ impl Client {
 }
 
 impl Objects {
+    /// Returns an object API with the same rights, whose requests count for the share and the usage of another uid.
+    ///
+    /// It is for a gateway that serves one user with the rights of another. The cluster ignores it unless the client has uid 0.
+    #[must_use]
+    pub fn requested_by(&self, uid: u32) -> Self {
+        let state = &self.0.0;
+        Self(self.0.with_parts(state.metadata.requested_by(uid, &state.config.user), state.config.clone()))
+    }
+
     /// Returns an object API that gives a storage class to every new object; see [`Client::with_storage_class`].
     pub async fn with_storage_class(&self, class: &str) -> Result<Self, Error> {
         self.0.with_storage_class(class).await.map(Self)

@@ -29,8 +29,9 @@ impl LatencyCounters {
         self.record(bytes.div_ceil(MAX_DATA as u64).max(1), elapsed);
     }
 
-    pub(crate) fn to_wire(&self) -> v1::Served {
-        v1::Served { pieces: self.pieces.load(Ordering::Relaxed), micros: self.micros.load(Ordering::Relaxed) }
+    /// Returns the counters, with the bytes of all transfers in their direction.
+    pub(crate) fn to_wire(&self, bytes: u64) -> v1::Served {
+        v1::Served { pieces: self.pieces.load(Ordering::Relaxed), micros: self.micros.load(Ordering::Relaxed), bytes }
     }
 }
 
@@ -44,6 +45,6 @@ mod tests {
         counters.record_bytes(1, Duration::from_millis(1));
         counters.record_bytes(0, Duration::from_millis(1));
         counters.record_bytes(3 * MAX_DATA as u64 + 1, Duration::from_millis(8));
-        assert_eq!(counters.to_wire(), v1::Served { pieces: 6, micros: 10_000 });
+        assert_eq!(counters.to_wire(7), v1::Served { pieces: 6, micros: 10_000, bytes: 7 });
     }
 }

@@ -390,8 +390,24 @@ groups:
           summary: Lines of the audit log are lost.
           runbook: The disk of audit_log is full or too slow; the log of the namenode says which.
           runbook_url: runbook.md#lost-audit-lines
+      - alert: AshlarQuotaNearlyFull
+        expr: max by (directory) (ashlar_namenode_usage_directory_quota_ratio) > 0.9
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: The directory {{ $labels.directory }} has used more than 90 % of its quota.
+          runbook: "`ashlar admin usage` shows its owner. Remove files, or raise the quota."
+          runbook_url: runbook.md#nearly-full-quota
+      - alert: AshlarBucketQuotaNearlyFull
+        expr: max by (bucket) (ashlar_namenode_usage_bucket_quota_ratio) > 0.9
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: The bucket {{ $labels.bucket }} has used more than 90 % of its quota.
+          runbook: "`ashlar admin usage` shows its owner. Remove objects or old versions, or raise the quota."
+          runbook_url: runbook.md#nearly-full-quota
       - alert: AshlarGatewayErrors
-        expr: sum(rate(ashlar_s3_requests_total{status=~"5.."}[5m])) / (sum(rate(ashlar_s3_requests_total[5m])) > 0) > 0.01
+        expr: (sum(rate(ashlar_s3_requests_total{status=~"5.."}[5m])) - (sum(rate(ashlar_s3_throttled_requests_total[5m])) or vector(0))) / (sum(rate(ashlar_s3_requests_total[5m])) > 0) > 0.01
         for: 10m
         labels: { severity: ticket }
         annotations:

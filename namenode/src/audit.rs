@@ -12,11 +12,12 @@
 mod file;
 mod line;
 mod recent;
+mod slow;
 
 use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use namespace::audit::{AuditClass, AuditedOperation};
 use namespace::command::Principal;
@@ -29,8 +30,10 @@ use crate::member::failure::FailureReporter;
 use crate::metrics::AuditCounters;
 use crate::settings::audit::{Audit, AuditTarget};
 use crate::state::store::StateStore;
+use crate::usage::RequestTimes;
 use file::RotatingFile;
 use recent::RecentAuditEntries;
+use slow::SlowLogLimit;
 
 /// The maximum number of batches queued for the writer thread.
 const QUEUE_CAPACITY: usize = 1024;
@@ -64,6 +67,8 @@ pub(crate) struct AuditRecord {
 #[derive(Debug)]
 enum AuditMessage {
     Entries(Vec<AuditRecord>),
+    /// A slow request and the uid that it counts for. This thread can read the names, which may need the disk.
+    Slow(Box<AuditRecord>, u32, RequestTimes),
     Stop,
 }
 
@@ -74,6 +79,7 @@ pub(crate) struct AuditLog {
     messages: mpsc::Sender<AuditMessage>,
     recent: Arc<RecentAuditEntries>,
     counters: AuditCounters,
+    slow_limit: SlowLogLimit,
 }
 
 impl AuditLog {
@@ -104,7 +110,7 @@ impl AuditLog {
             writer.run();
             Ok(())
         })?;
-        Ok((Self { level, messages, recent, counters }, thread))
+        Ok((Self { level, messages, recent, counters, slow_limit: SlowLogLimit::new() }, thread))
     }
 
     /// Returns whether the configured level covers an operation of this class with this result.
@@ -121,6 +127,21 @@ impl AuditLog {
         let result = self.messages.send_timeout(AuditMessage::Entries(entries), ENQUEUE_TIMEOUT).await;
         if result.is_err() && self.counters.lost.inc_by(count) == 0 {
             warn!("audit log queue is full; lines dropped");
+        }
+    }
+
+    /// Counts a slow request of a user, and logs it unless there are too many.
+    pub(crate) fn report_slow(
+        &self,
+        record: impl FnOnce() -> AuditRecord,
+        user: u32,
+        times: RequestTimes,
+        now: Instant,
+    ) {
+        self.counters.slow.inc();
+        if self.slow_limit.admit(user, now) {
+            // If the queue is full, the counter has it.
+            let _ = self.messages.try_send(AuditMessage::Slow(Box::new(record()), user, times));
         }
     }
 
@@ -154,9 +175,17 @@ impl AuditWriter {
             let mut line_count = 0;
             let mut names = line::NameCache::default();
             for message in messages.drain(..) {
-                let AuditMessage::Entries(entries) = message else {
-                    is_running = false;
-                    break;
+                let entries = match message {
+                    AuditMessage::Entries(entries) => entries,
+                    AuditMessage::Slow(record, uid, times) => {
+                        let entry = line::entry(&record, &self.store, &mut names);
+                        slow::log(&entry, record.error_code, (uid, &names.user(&self.store, uid)), times);
+                        continue;
+                    }
+                    AuditMessage::Stop => {
+                        is_running = false;
+                        break;
+                    }
                 };
                 for entry in &entries {
                     let entry = line::entry(entry, &self.store, &mut names);

@@ -5,4 +5,5 @@ pub(crate) mod locks;
 pub(crate) mod server_reports;
 pub(crate) mod sessions;
 pub(crate) mod stream_order;
+pub(crate) mod turns;
 pub(crate) mod watches;

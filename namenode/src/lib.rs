@@ -39,6 +39,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 mod tokens;
+mod usage;
 mod wire;
 
 use std::future::Future;

@@ -8,6 +8,7 @@ mod leader;
 mod observed;
 mod sign_on;
 mod snapshots;
+mod stored;
 mod stripes;
 mod subscriptions;
 
@@ -31,7 +32,9 @@ use self::keyring::KeyringMetrics;
 use self::leader::LeaderMetrics;
 use self::observed::ObservedGauges;
 use self::sign_on::SignOnMetrics;
+use self::stored::StoredGauges;
 use crate::member::progress::LogCounters;
+use crate::usage::UsageRecorder;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct ReplyLabels {
@@ -66,6 +69,8 @@ pub(crate) struct ThreadQueues {
 pub(crate) struct AuditCounters {
     pub(crate) lines: Counter,
     pub(crate) lost: Counter,
+    /// The requests that were slow, whether or not they were logged.
+    pub(crate) slow: Counter,
 }
 
 /// All metrics of one namenode.
@@ -86,6 +91,17 @@ pub(crate) struct NamenodeMetrics {
     pub(crate) observed: ObservedGauges,
     pub(crate) sign_on: SignOnMetrics,
     pub(crate) keyring: KeyringMetrics,
+    pub(crate) usage: UsageRecorder,
+    pub(crate) stored: StoredGauges,
+    pub(crate) turns: TurnGauges,
+}
+
+/// The state of the fair shares.
+#[derive(Default)]
+pub(crate) struct TurnGauges {
+    pub(crate) is_shared: Gauge,
+    pub(crate) waiting_commands: Gauge,
+    pub(crate) waiting_queries: Gauge,
 }
 
 /// Counts messages, events and proposals that were dropped, ignored or refused.
@@ -191,6 +207,12 @@ impl NamenodeMetrics {
         );
         registry.register("tasks_handed_out", "Tasks sent to datanodes, including retries", self.tasks.sent.clone());
         registry.register("tasks_failed", "Tasks that failed on datanodes", self.tasks.failed.clone());
+        registry.register("slow_requests", "Operations that took longer than slow_request", self.audit.slow.clone());
+        registry.register("shared", "1 while several users are active, and take turns", self.turns.is_shared.clone());
+        registry.register("waiting_commands", "Commands that wait for a turn", self.turns.waiting_commands.clone());
+        registry.register("waiting_queries", "Queries that wait for a turn", self.turns.waiting_queries.clone());
+        self.usage.register(registry);
+        registry.register_collector(Box::new(self.stored.clone()));
         self.leader.register(registry);
         self.sign_on.register(registry);
         self.keyring.register(registry);

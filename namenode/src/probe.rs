@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use namespace::incident::{self, IncidentKind};
 
+use crate::clients::turns::RequestLane;
 use crate::rpc::{self, ServiceContext};
 
 /// A weak handle to a running namenode that refreshes its gauges.
@@ -34,8 +35,13 @@ impl Probe {
         service.metrics.observed.probe_interval.set(service.clients.watches.probe_interval().as_secs_f64());
         service.metrics.sign_on.observe(service.sign_on.status(), service.state.raft.leadership().serving);
         service.metrics.keyring.observe(&service.keyring.status());
+        let (turns, gauges) = (&service.clients.turns, &service.metrics.turns);
+        gauges.is_shared.set(turns.is_shared(Instant::now()).into());
+        gauges.waiting_commands.set(turns.waiting(RequestLane::Commands) as i64);
+        gauges.waiting_queries.set(turns.waiting(RequestLane::Queries) as i64);
         let reader = Arc::clone(&service);
         let observe = move || {
+            rpc::usage::observe(&reader)?;
             let gauges = &reader.metrics.observed;
             let state = reader.state.store.state();
             reader.metrics.leader.index_complete.set(namespace::replica_index::is_complete(&state.snapshot())?.into());

@@ -32,6 +32,10 @@ struct ReaderThread {
 }
 
 impl ReaderPool {
+    pub(crate) fn size() -> usize {
+        machine::threads(MAX_THREADS)
+    }
+
     /// Starts the threads. Their queue is unbounded, because each stream limits its own jobs.
     pub(crate) fn start(
         executor: &QueryExecutor,
@@ -43,7 +47,7 @@ impl ReaderPool {
             let reader = ReaderThread { jobs: jobs.clone(), executor: executor.clone() };
             failures.thread("reader", move || reader.run())
         };
-        let threads = (0..machine::threads(MAX_THREADS)).map(|_| start()).collect::<Result<_, _>>()?;
+        let threads = (0..Self::size()).map(|_| start()).collect::<Result<_, _>>()?;
         Ok((Self { threads }, sender))
     }
 

@@ -42,6 +42,7 @@ mod space;
 mod status;
 mod streaming;
 mod upgrade;
+pub(crate) mod usage;
 mod volumes;
 
 use std::sync::Arc;
@@ -148,12 +149,12 @@ impl ServiceContext {
             encryption: None,
             precondition: None,
         });
-        let mut results = ProposalResults { applied: 0, outcomes: Vec::new() };
+        let mut results = ProposalResults::default();
         for requests in EntryRequests::split(requests) {
             let (sender, receiver) = tokio::sync::oneshot::channel();
             self.state.raft.propose(requests, Box::new(move |result| drop(sender.send(result))));
             let reply = tokio::time::timeout(PROPOSAL_TIMEOUT, receiver).await.map_err(|_| RaftRefusal::Unknown)?;
-            let ProposalResults { applied, outcomes } = reply.unwrap_or(Err(RaftRefusal::NotLeader))?;
+            let ProposalResults { applied, outcomes, .. } = reply.unwrap_or(Err(RaftRefusal::NotLeader))?;
             results.applied = applied;
             results.outcomes.extend(outcomes);
         }

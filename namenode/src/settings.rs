@@ -270,14 +270,16 @@ section! {
             audit_size: ByteSize = ByteSize::mib(64),
             /// The number of rotated files to keep.
             audit_keep: u32 = 8,
+            /// The latency from which a request is reported in the log of the process. Zero reports none.
+            slow_request: Duration = Duration::from_secs(1),
         }
     }
 }
 
 const MASS_FAILURE_SHARE: u8 = 10;
 
-/// The keys with a default that members before 0.4.0 lack.
-const NEWER_KEYS: [&str; 4] = ["mass_failure_share", "login_lifetime", "first_id", "feed_space"];
+/// The keys with a default that members of older versions lack.
+const NEWER_KEYS: [&str; 5] = ["mass_failure_share", "login_lifetime", "first_id", "feed_space", "slow_request"];
 
 /// The keys that may differ between members, because they describe a member's location or hardware.
 const LOCAL_KEYS: [&str; 11] = [

@@ -16,6 +16,7 @@ use crate::clients::feed_signals::FeedSignals;
 use crate::clients::locks::LockQueue;
 use crate::clients::server_reports::ServerReports;
 use crate::clients::sessions::SessionActivity;
+use crate::clients::turns::TurnScheduler;
 use crate::clients::watches::Watches;
 use crate::clock::{RunningClock, WallClock};
 use crate::datanodes::DatanodeRegistry;
@@ -33,6 +34,7 @@ use crate::state::raft::{
     self, Inbox, MemberDirectory, Outbox, RaftMemberConfig, RaftThreads, SnapshotExports, StallTimeouts,
 };
 use crate::state::store::StateStore;
+use crate::usage::QuotaDirectories;
 use crate::{NamenodeConfig, NamenodeStartError, StoreError};
 
 /// The minimum number of entries that one truncation removes from the log.
@@ -132,7 +134,9 @@ pub(crate) fn open(
         metrics: metrics.clone(),
     };
     let status = Arc::new(LeaderStatus::new(watches.clone()));
+    let quotas = Arc::new(QuotaDirectories::default());
     let observer = ApplyObserver {
+        quotas: quotas.clone(),
         status: status.clone(),
         datanodes: datanodes.clone(),
         events: events.clone(),
@@ -158,11 +162,12 @@ pub(crate) fn open(
     let (audit, audit_thread) =
         AuditLog::start(settings.audit.audit, settings.audit_target(), &store, metrics.audit.clone(), failures)?;
     let sessions = Arc::new(SessionActivity::new(clock));
+    let turns = Arc::new(TurnScheduler::new(ReaderPool::size()));
     let context = leader::LeaderContext::new(
         raft.handle(),
         store.clone(),
         datanodes.clone(),
-        sessions.clone(),
+        (sessions.clone(), turns.clone()),
         metrics.clone(),
         member.settings.clone(),
         status.clone(),
@@ -178,7 +183,7 @@ pub(crate) fn open(
     let audit = Arc::new(audit);
     let service = Arc::new(ServiceContext {
         member,
-        state: ReplicatedState { raft: raft.handle(), store, progress, executor, readers: queries, exports },
+        state: ReplicatedState { raft: raft.handle(), store, progress, executor, readers: queries, exports, quotas },
         clients: ConnectedClients {
             sessions,
             locks,
@@ -192,6 +197,7 @@ pub(crate) fn open(
             lost_writes: tokio::sync::Mutex::default(),
             next_stream: AtomicU64::new(1),
             stream_order: Arc::default(),
+            turns,
         },
         sign_on,
         keyring: datanodes.keyring.clone(),

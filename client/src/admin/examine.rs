@@ -9,6 +9,7 @@ use proto::v1;
 use types::{InodeId, NodeId};
 
 use crate::admin::Admin;
+use crate::admin::activity::UserActivity;
 use crate::admin::incidents::{self, Incident};
 use crate::boxed;
 use crate::model::error::Error;
@@ -98,6 +99,7 @@ pub(crate) struct Examination {
     pub(crate) stuck_locks: Vec<v1::StuckLocks>,
     pub(crate) open_files: Vec<v1::DegradedOpenFile>,
     pub(crate) expiring_trash: Vec<Vec<u8>>,
+    pub(crate) saturating_users: Vec<UserActivity>,
     pub(crate) subscriptions: Vec<SubscriptionStatus>,
     /// The reason why each host was refused, keyed by IP address.
     pub(crate) refused_hosts: BTreeMap<String, String>,
@@ -160,6 +162,7 @@ impl Admin {
                 stuck_locks: std::mem::take(&mut reply.stuck_locks),
                 open_files: std::mem::take(&mut reply.open_files),
                 expiring_trash: std::mem::take(&mut reply.expiring_trash),
+                saturating_users: reply.saturating_users.drain(..).map(UserActivity::from_wire).collect(),
                 subscriptions: reply.subscriptions.drain(..).map(SubscriptionStatus::from_wire).collect(),
                 refused_hosts: reply.refused.drain(..).map(|refused| (refused.host, refused.reason)).collect(),
                 examined: decode_diagnostics(reply, before, after),

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use fair_share::{FairPermit, FairSemaphore};
 use nonpoison::Mutex;
-use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 use types::SessionId;
 
@@ -20,21 +20,20 @@ const MAX_RESERVED: usize = 384;
 #[derive(Debug)]
 pub(crate) struct SpareBlockPool {
     pub(crate) state: Mutex<SparePoolState>,
-    reserved: Semaphore,
+    reserved: FairSemaphore,
 }
 
 impl Default for SpareBlockPool {
     fn default() -> Self {
-        Self { state: Mutex::default(), reserved: Semaphore::new(MAX_RESERVED) }
+        Self { state: Mutex::default(), reserved: FairSemaphore::new(MAX_RESERVED) }
     }
 }
 
 impl SpareBlockPool {
     /// Reserves capacity for the blocks of an atomic write, waiting if necessary. A write that exceeds [`MAX_RESERVED`]
     /// reserves all of it.
-    pub(crate) async fn reserve(&self, blocks: usize) -> SemaphorePermit<'_> {
-        let permits = u32::try_from(blocks.min(MAX_RESERVED)).expect("MAX_RESERVED fits in u32");
-        self.reserved.acquire_many(permits).await.expect("the semaphore is never closed")
+    pub(crate) async fn reserve(&self, user: u32, blocks: usize) -> FairPermit {
+        self.reserved.acquire(user, blocks.min(MAX_RESERVED)).await
     }
 }
 

@@ -360,7 +360,7 @@ impl Client {
                 format!("an atomic write has at most {MAX_COMMIT_BLOCKS} blocks, and this one needs {count}; split it");
             return Err(Fault::refused(Code::TooLarge, message));
         }
-        let _reserved = self.0.spares.reserve(count).await;
+        let _reserved = self.0.spares.reserve(self.requester(), count).await;
         let (blocks, edits) = self.store_pieces(&file, offset, data, options).await?;
         self.commit_blocks(place, blocks, &edits, append, options).await
     }

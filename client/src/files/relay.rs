@@ -408,7 +408,7 @@ impl NamedWriter {
             self.file(inode, false).await.map_err(Error::into_fault)?;
         }
         let spares = &self.client.0.spares;
-        let _reserved = spares.reserve(1).await;
+        let _reserved = spares.reserve(self.client.requester(), 1).await;
         // The block is synced whatever the cluster's default is, because no later call can sync it.
         let block = store(&self.client.for_blocks_of(inode), pieces, copies, DurabilityLevel::Close).await?;
         let session = block.allocation.session;

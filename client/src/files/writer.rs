@@ -531,7 +531,7 @@ fn run(client: &Client, task: FileTask) -> WriterTaskHandle {
     WriterTaskHandle {
         commands,
         fault,
-        memory: client.0.write_memory.join(),
+        memory: client.0.write_memory.join(client.requester()),
         buffers: client.0.buffers.clone(),
         tail: None,
     }

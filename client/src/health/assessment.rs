@@ -12,6 +12,7 @@ use types::{Code, NodeId, Rejection, StorageId};
 
 use super::{Answer, Facts, Overview, Space, leader_first};
 use crate::admin::Admin;
+use crate::admin::activity::UserActivity;
 use crate::admin::examine::{BrokenLink, Examined};
 use crate::admin::incidents::Incident;
 use crate::admin::jobs::BackgroundTask;
@@ -109,6 +110,8 @@ pub struct Assessment {
     pub(super) open_files: Vec<v1::DegradedOpenFile>,
     /// The directories of Hadoop's trash that have a time to live.
     pub(super) expiring_trash: Vec<Vec<u8>>,
+    /// The users who keep the leader busy.
+    pub(super) saturating_users: Vec<UserActivity>,
     /// The reason why each host was refused, keyed by IP address.
     pub(super) refused_hosts: BTreeMap<String, String>,
     /// The restores that [`Self::probe`] has found unfinished.
@@ -150,6 +153,7 @@ impl From<Facts> for Assessment {
             stuck_locks: Vec::new(),
             open_files: Vec::new(),
             expiring_trash: Vec::new(),
+            saturating_users: Vec::new(),
             refused_hosts: BTreeMap::new(),
             interrupted_restores: Vec::new(),
             unfinished_imports: Vec::new(),
@@ -187,6 +191,7 @@ impl Assessment {
                 cluster.stuck_locks = examination.stuck_locks;
                 cluster.open_files = examination.open_files;
                 cluster.expiring_trash = examination.expiring_trash;
+                cluster.saturating_users = examination.saturating_users;
                 cluster.subscriptions.insert(examination.subscriptions).sort_by_key(|status| Reverse(status.lag_ms));
                 cluster.refused_hosts = examination.refused_hosts;
             }
@@ -229,7 +234,7 @@ impl Assessment {
     }
 
     /// Returns the configuration with the namenodes that have answered, the leader first.
-    pub(super) fn responding(&self, config: &Config) -> Config {
+    pub fn responding(&self, config: &Config) -> Config {
         let namenodes = self.facts.namenodes.iter().filter(|namenode| namenode.status.is_ok());
         let config =
             Config { namenodes: namenodes.map(|namenode| namenode.address.clone()).collect(), ..config.clone() };

@@ -155,6 +155,8 @@ pub enum Cause {
     RefusedNotifications,
     /// The import of a bucket from another store has not had its last round.
     UnfinishedImport,
+    /// The requests of one user keep the leader busy.
+    BusyUser,
 }
 
 impl Cause {
@@ -231,6 +233,7 @@ impl Cause {
             Self::ExpiringTrash => "expiring trash",
             Self::InterruptedRestore => "interrupted restore",
             Self::UnfinishedImport => "unfinished import",
+            Self::BusyUser => "busy user",
         }
     }
 }

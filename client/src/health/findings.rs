@@ -87,6 +87,7 @@ impl Assessment {
         self.check_datanodes(&mut findings);
         self.check_number_of_datanodes(&mut findings);
         self.check_overload(&mut findings);
+        self.check_busy_users(&mut findings);
         self.check_refused_hosts(&mut findings);
         self.check_links(&mut findings);
         self.check_links_to_namenodes(&mut findings);

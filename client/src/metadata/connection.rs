@@ -18,6 +18,7 @@ use super::MetadataRequest;
 use super::dial::{DialError, NamenodeSearch, NamenodeStream, dial};
 use super::file_keys::FileKeyCache;
 use super::operations::{LatestIndex, MemberFreshness, OperationTracker};
+use super::user_shares::UserShares;
 use crate::metadata::credentials::NamenodeConnector;
 use crate::metadata::watching::ClientWatches;
 use crate::model::attributes::Defaults;
@@ -68,6 +69,7 @@ pub(super) struct LeaderChannels {
     pub(super) session_sender: watch::Sender<Option<SessionId>>,
     pub(super) handshake_sender: Option<oneshot::Sender<Result<ClusterHandshake, Fault>>>,
     pub(super) watching: Arc<ClientWatches>,
+    pub(super) shares: Arc<UserShares>,
     pub(super) file_keys: Arc<FileKeyCache>,
 }
 
@@ -365,6 +367,7 @@ impl NamenodeConnection {
         let mut is_behind = false;
         if let Some(leader_channels) = &self.leader_channels {
             leader_channels.watching.set_probe_interval(batch.probe_interval_ms);
+            leader_channels.shares.set_command_window(batch.command_window);
             batch.changes.into_iter().for_each(|changes| leader_channels.watching.handle_changes(changes));
         }
         for reply in batch.replies {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use fair_share::FairPermit;
 use prost::Message;
 use proto::v1;
 use proto::v1::op::Kind as Op;
@@ -23,6 +24,9 @@ use crate::model::error::Fault;
 
 /// The maximum span of unanswered sequence numbers. The namenode retains this many results per session.
 const SEQUENCE_WINDOW: u64 = 1024;
+/// The maximum size of the updates that await replies, unless one alone is larger. The leader buffers more than this for a stream, so it
+/// keeps reading keep-alives while updates wait for their turns.
+const UPDATE_BYTES: usize = 4 << 20;
 /// The target size of a batch, well below the limit of the protocol.
 const BATCH_BYTES: usize = 1 << 20;
 const BATCH_OPS: usize = 512;
@@ -47,6 +51,7 @@ struct PendingOperation {
     deadline: Instant,
     queued_at: Instant,
     reply_sender: oneshot::Sender<Result<SessionReply, Fault>>,
+    _share: Option<FairPermit>,
     /// The session and sequence number, assigned on the first send and kept for retries (invariant 1).
     identity: Option<(SessionId, u64)>,
     /// The number of times it was sent.
@@ -62,6 +67,11 @@ struct PendingOperation {
 }
 
 impl PendingOperation {
+    /// Returns its part of [`UPDATE_BYTES`].
+    const fn update_bytes(&self) -> usize {
+        if matches!(self.scope, Scope::Read | Scope::Wait) { 0 } else { self.size }
+    }
+
     /// Returns whether the caller has stopped waiting and the operation holds no sequence number, so that it can be
     /// dropped.
     fn is_abandoned(&self) -> bool {
@@ -126,6 +136,8 @@ pub(super) struct OperationTracker {
     updates: VecDeque<PendingOperation>,
     delayed: Vec<PendingOperation>,
     sent: HashMap<u64, PendingOperation>,
+    /// The size of the updates in `sent`.
+    sent_bytes: usize,
     /// The tag of the `OpenSession` request in flight on this stream.
     open_session_tag: Option<u64>,
     /// The tag of the `KeepAlive` request in flight on this stream.
@@ -145,6 +157,7 @@ impl OperationTracker {
             updates: VecDeque::new(),
             delayed: Vec::new(),
             sent: HashMap::new(),
+            sent_bytes: 0,
             open_session_tag: None,
             keep_alive_tag: None,
             latest_index,
@@ -178,7 +191,7 @@ impl OperationTracker {
 
     /// Queues an operation, or completes it immediately if it is too large or its session has ended.
     pub(super) fn queue(&mut self, request: MetadataRequest, now: Instant) {
-        let MetadataRequest { op, scope, principal, relay, precondition, deadline, reply_sender } = request;
+        let MetadataRequest { op, scope, principal, relay, precondition, deadline, reply_sender, share } = request;
         let size = op.encoded_len()
             + principal.as_ref().map_or(0, |principal| principal.encoded_len())
             + relay.as_ref().map_or(0, v1::Relay::encoded_len)
@@ -193,6 +206,7 @@ impl OperationTracker {
             deadline,
             queued_at: now,
             reply_sender,
+            _share: share,
             identity: None,
             send_count: 0,
             applied: 0,
@@ -225,10 +239,11 @@ impl OperationTracker {
             }
     }
 
-    /// Returns whether the window of sequence numbers has room for `next`.
+    /// Returns whether the windows of sequence numbers and of bytes have room for `next`.
     fn may_send(&self, next: &PendingOperation) -> bool {
-        next.identity.is_some()
-            || self.unanswered.first().is_none_or(|oldest| self.next_sequence - oldest < SEQUENCE_WINDOW)
+        let has_sequence = next.identity.is_some()
+            || self.unanswered.first().is_none_or(|oldest| self.next_sequence - oldest < SEQUENCE_WINDOW);
+        has_sequence && (self.sent_bytes == 0 || self.sent_bytes + next.size <= UPDATE_BYTES)
     }
 
     /// Returns the next batch and marks it as sent. `describe` supplies the client description for a new session.
@@ -306,6 +321,7 @@ impl OperationTracker {
             kind: Some(pending.op.clone()),
             precondition,
         };
+        self.sent_bytes += pending.update_bytes();
         self.sent.insert(tag, pending);
         Some(op)
     }
@@ -352,6 +368,7 @@ impl OperationTracker {
             return MemberFreshness::Current;
         }
         let Some(pending) = self.sent.remove(&tag) else { return MemberFreshness::Current };
+        self.sent_bytes -= pending.update_bytes();
         if pending.scope == Scope::Read && applied < pending.applied {
             // This includes errors, because a `NotFound` can be stale too.
             warn!(applied, seen = pending.applied, "the namenode replied from a stale state");
@@ -488,6 +505,7 @@ impl OperationTracker {
         if self.session == SessionState::Opening {
             self.session = SessionState::None;
         }
+        self.sent_bytes = 0;
         let mut unanswered: Vec<(u64, PendingOperation)> = self.sent.drain().collect();
         unanswered.sort_unstable_by_key(|(tag, _)| std::cmp::Reverse(*tag));
         for (_, mut pending) in unanswered {
@@ -516,6 +534,7 @@ impl OperationTracker {
         let is_expired = |pending: &PendingOperation| pending.deadline <= now;
         let mut expired_ops: Vec<PendingOperation> =
             self.sent.extract_if(|_, pending| is_expired(pending)).map(|(_, pending)| pending).collect();
+        self.sent_bytes -= expired_ops.iter().map(PendingOperation::update_bytes).sum::<usize>();
         // During an outage, cancelled operations could accumulate faster than they time out.
         let should_drop = |pending: &PendingOperation| is_expired(pending) || pending.is_abandoned();
         for queue in [&mut self.reads, &mut self.updates] {
@@ -555,6 +574,7 @@ impl OperationTracker {
     }
 
     fn take_all(&mut self) -> impl Iterator<Item = PendingOperation> {
+        self.sent_bytes = 0;
         let sent = self.sent.drain().map(|(_, pending)| pending);
         self.reads.drain(..).chain(self.updates.drain(..)).chain(self.delayed.drain(..)).chain(sent)
     }

@@ -52,6 +52,8 @@ pub struct AccessKeyDetails {
     pub suspended: bool,
     /// Whether a key pair was created with the key.
     pub has_key_pair: bool,
+    /// Whether that key pair may act for other users. Such a key may not change users or keys.
+    pub acts_for_others: bool,
     /// The policies of its user. Listings leave them out.
     pub rights: EffectiveRights,
 }
@@ -233,6 +235,7 @@ fn access_key(wire: v1::AccessKey) -> Result<AccessKeyDetails, Fault> {
         policy: Some(wire.policy).filter(|policy| !policy.is_empty()),
         suspended: wire.suspended,
         has_key_pair: !wire.public_key.is_empty(),
+        acts_for_others: !wire.acts_for.is_empty(),
         rights: EffectiveRights::from_wire(wire.rights),
     })
 }

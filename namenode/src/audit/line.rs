@@ -25,7 +25,7 @@ pub(super) struct NameCache {
 
 impl NameCache {
     /// Returns the name of the cluster's user with a uid, which is empty if there is none.
-    fn user(&mut self, store: &StateStore, uid: u32) -> String {
+    pub(super) fn user(&mut self, store: &StateStore, uid: u32) -> String {
         let read = || match query::user_with_uid(store, uid) {
             Ok(user) => user.map(|(name, _)| name).unwrap_or_default(),
             Err(error) => {

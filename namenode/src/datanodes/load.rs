@@ -42,11 +42,11 @@ mod tests {
 
     use super::*;
 
-    const ZERO: v1::Served = v1::Served { pieces: 0, micros: 0 };
+    const ZERO: v1::Served = v1::Served { pieces: 0, micros: 0, bytes: 0 };
 
     /// Returns the counters after `pieces` requests that took `millis` milliseconds each.
     fn counters(pieces: u64, millis: u64) -> v1::Served {
-        v1::Served { pieces, micros: pieces * millis * 1000 }
+        v1::Served { pieces, micros: pieces * millis * 1000, bytes: 0 }
     }
 
     #[test]
@@ -58,12 +58,12 @@ mod tests {
             load.foreground.share()
         };
         assert_eq!(record(0, counters(1000, 90)), FULL_SHARE, "the first sample is only a baseline");
-        let normal = v1::Served { pieces: 1100, micros: 90_000_000 + 100 * 5000 };
+        let normal = v1::Served { pieces: 1100, micros: 90_000_000 + 100 * 5000, bytes: 0 };
         assert_eq!(record(1000, normal), FULL_SHARE);
-        let slow = v1::Served { pieces: 1110, micros: normal.micros + 10 * 80_000 };
+        let slow = v1::Served { pieces: 1110, micros: normal.micros + 10 * 80_000, bytes: 0 };
         assert_eq!(record(1900, slow), FULL_SHARE, "the sample interval has not elapsed");
         assert_eq!(record(2100, slow), FULL_SHARE / 2);
         assert!(record(3100, ZERO) > FULL_SHARE / 2, "decreased counters must be ignored");
-        assert_eq!(record(4100, v1::Served { pieces: u64::MAX, micros: u64::MAX }), 700, "no overflow");
+        assert_eq!(record(4100, v1::Served { pieces: u64::MAX, micros: u64::MAX, bytes: 0 }), 700, "no overflow");
     }
 }

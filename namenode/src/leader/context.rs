@@ -19,6 +19,7 @@ use types::{ClusterLevel, Timestamp};
 use super::status::LeaderStatus;
 use crate::active_settings::ActiveSettings;
 use crate::clients::sessions::SessionActivity;
+use crate::clients::turns::TurnScheduler;
 use crate::datanodes::DatanodeRegistry;
 use crate::metrics::NamenodeMetrics;
 use crate::settings::NamenodeSettings;
@@ -35,6 +36,7 @@ pub(crate) struct LeaderContext {
     pub(super) store: Arc<StateStore>,
     pub(super) datanodes: Arc<DatanodeRegistry>,
     pub(super) sessions: Arc<SessionActivity>,
+    pub(super) turns: Arc<TurnScheduler>,
     pub(super) metrics: Arc<NamenodeMetrics>,
     /// This member's configuration.
     pub(super) settings: NamenodeSettings,
@@ -52,7 +54,7 @@ impl LeaderContext {
         raft: RaftHandle,
         store: Arc<StateStore>,
         datanodes: Arc<DatanodeRegistry>,
-        sessions: Arc<SessionActivity>,
+        (sessions, turns): (Arc<SessionActivity>, Arc<TurnScheduler>),
         metrics: Arc<NamenodeMetrics>,
         effective: Arc<ActiveSettings>,
         status: Arc<LeaderStatus>,
@@ -63,6 +65,7 @@ impl LeaderContext {
             store,
             datanodes,
             sessions,
+            turns,
             metrics,
             settings,
             effective,

@@ -23,6 +23,7 @@ use crate::member::roster::Roster;
 use crate::metrics::NamenodeMetrics;
 use crate::queue::Sender;
 use crate::state::raft::{Group, StateObserver};
+use crate::usage::QuotaDirectories;
 
 #[derive(Debug)]
 pub(crate) struct ApplyObserver {
@@ -35,6 +36,7 @@ pub(crate) struct ApplyObserver {
     pub(crate) watches: Arc<Watches>,
     pub(crate) feed_signals: Arc<FeedSignals>,
     pub(crate) metrics: Arc<NamenodeMetrics>,
+    pub(crate) quotas: Arc<QuotaDirectories>,
 }
 
 impl ApplyObserver {
@@ -66,11 +68,13 @@ impl StateObserver for ApplyObserver {
         self.datanodes.load_classes(classes);
     }
 
-    fn named_keys_replaced(&mut self, keys: NamedKeyTable) {
+    fn snapshot_installed(&mut self, keys: NamedKeyTable) {
         self.datanodes.keyring.load(keys);
+        self.quotas.restart_search();
     }
 
     fn storing(&mut self, writes: &[RowWrite]) -> Result<(), ViewError> {
+        self.quotas.update(writes)?;
         self.datanodes.keyring.update(writes)
     }
 

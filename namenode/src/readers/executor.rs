@@ -43,6 +43,8 @@ pub(crate) struct QueryBatch {
     pub(crate) session: Option<SessionId>,
     /// Whether the client decrypts blocks. Other clients are refused encrypted content.
     pub(crate) supports_encryption: bool,
+    /// The time after which a reader thread ends a part, if that is less than [`PART_TIME`].
+    pub(crate) time_limit: Duration,
 }
 
 #[derive(Debug, Default)]
@@ -50,6 +52,10 @@ pub(crate) struct QueryResults {
     pub(crate) replies: Vec<v1::Reply>,
     /// The tags of the blocked queries, each with the delegations that block it.
     pub(crate) blocked: Vec<(u64, Vec<Delegation>)>,
+    /// The time that the queries have taken.
+    pub(crate) cost: Duration,
+    /// The start of their turn, if they had one.
+    pub(crate) turn_started: Option<Instant>,
 }
 
 /// The results of the first queries of a batch, and the remaining queries.
@@ -72,7 +78,7 @@ pub(crate) struct QueryExecutor {
     pub(crate) progress: Arc<RaftProgress>,
     pub(crate) datanodes: Arc<DatanodeRegistry>,
     pub(crate) watches: Arc<Watches>,
-    /// The number of parts that the reader threads have finished.
+    /// The number of parts and small batches that have been answered.
     pub(crate) finished_parts: Arc<AtomicU64>,
 }
 
@@ -81,7 +87,7 @@ impl QueryExecutor {
     pub(super) fn execute(&self, mut batch: QueryBatch) -> Result<QueryPart, ViewError> {
         let applied = self.progress.applied.get();
         let state = self.store.state();
-        let deadline = Instant::now() + PART_TIME;
+        let deadline = Instant::now() + PART_TIME.min(batch.time_limit);
         let mut bytes = 0;
         let is_full = |reply: &ReplyResult| {
             bytes += reply.encoded_len();
@@ -89,7 +95,6 @@ impl QueryExecutor {
         };
         let evaluated = self.evaluate(&batch, applied, &state.snapshot(), READER_CACHED_ROWS, is_full)?;
         let results = self.finish(&batch, evaluated);
-        self.finished_parts.fetch_add(1, Ordering::Relaxed);
         Ok(QueryPart { remaining: batch.queries.split_off(results.replies.len() + results.blocked.len()), results })
     }
 
@@ -118,6 +123,7 @@ impl QueryExecutor {
         cached_rows: usize,
         mut is_full: impl FnMut(&ReplyResult) -> bool,
     ) -> Result<EvaluatedQueries, ViewError> {
+        let started = Instant::now();
         let committed = &RowCache::new(snapshot, cached_rows);
         let session = batch.session;
         let datanodes = &*self.datanodes;
@@ -152,6 +158,7 @@ impl QueryExecutor {
                 break;
             }
         }
+        evaluated.results.cost = started.elapsed();
         Ok(evaluated)
     }
 
@@ -159,6 +166,7 @@ impl QueryExecutor {
         for inode in evaluated.refused_watches {
             self.watches.unwatch(batch.stream, inode);
         }
+        self.finished_parts.fetch_add(1, Ordering::Relaxed);
         evaluated.results
     }
 }

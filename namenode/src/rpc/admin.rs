@@ -103,6 +103,17 @@ impl v1::admin_server::Admin for AdminService {
         self.0.audit_operator(from, by, "Acknowledge", "incidents".to_owned(), result).await.map(Response::new)
     }
 
+    async fn stored_usage(
+        &self,
+        request: Request<v1::StoredUsageRequest>,
+    ) -> Result<Response<v1::StoredUsageReply>, Status> {
+        super::usage::stored(&self.0, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn activity(&self, request: Request<v1::ActivityRequest>) -> Result<Response<v1::ActivityReply>, Status> {
+        super::usage::activity(&self.0, request.into_inner()).await.map(Response::new)
+    }
+
     async fn list_sessions(
         &self,
         request: Request<v1::ListSessionsRequest>,

@@ -291,6 +291,8 @@ impl DatanodeService {
         if self.0.datanodes.is_registered_at(node, &heartbeat.transfer) {
             self.0.datanodes.diagnostics.record(node, report, Instant::now(), system_time());
             self.0.datanodes.wall_clock.record(ClockSource::Datanode(node), request.clock);
+            let traffic = [heartbeat.reads.bytes, heartbeat.writes.bytes];
+            self.0.metrics.usage.history.lock().record_traffic(node, instance, traffic, Instant::now());
         }
         let required_level = self.0.state.progress.level.get();
         if level < required_level {

@@ -49,6 +49,7 @@ pub(super) async fn run(service: &Arc<ServiceContext>) -> Result<v1::ExamineRepl
     let open_files = if is_leader { service.read(super::open_files::overdue).await? } else { Vec::new() };
     let subscriptions = if is_leader { service.read(list_subscriptions).await? } else { Vec::new() };
     let expiring_trash = if is_leader { service.read(find_expiring_trash).await? } else { Vec::new() };
+    let saturating_users = service.read(super::usage::saturating_users).await?;
     let incidents = service.read(super::incidents::list).await?;
     Ok(v1::ExamineReply {
         clock: system_time().nanos(),
@@ -61,6 +62,7 @@ pub(super) async fn run(service: &Arc<ServiceContext>) -> Result<v1::ExamineRepl
         incidents,
         subscriptions,
         expiring_trash,
+        saturating_users,
         refused: service.clients.access.refused.repeated(Instant::now()),
     })
 }

@@ -3,9 +3,11 @@
 //! The leader serves all operations. Any member serves a read-only stream from its own state, once that has reached the
 //! leader's read index.
 //!
-//! One task owns each stream. It proposes the updates of a batch together, submits its queries together, and sends each
-//! reply as soon as it is ready. The operations in flight are bounded; at the limit, the stream is not read.
+//! One task owns each stream. It holds the operations until their users have a [turn](crate::clients::turns), starts those of a turn
+//! together, and sends each reply as soon as it is ready. The operations in flight are bounded; at the limit, the stream is not read.
 
+mod accounting;
+mod admission;
 mod conversions;
 mod decode;
 mod delegations;
@@ -20,7 +22,7 @@ mod requests;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use descriptors::DescriptorUse;
 use futures::TryStreamExt as _;
@@ -39,18 +41,23 @@ use tonic::{Response, Status, Streaming};
 use tracing::debug;
 use types::{BlockId, ClusterLevel, SessionId, StorageId};
 
+use self::admission::WaitingCommands;
 use self::progress::{MemberProgress, PROGRESS_INTERVAL};
 use super::ServiceContext;
 use super::access::Requester;
 use crate::audit::{AuditRecord, AuditSource};
 use crate::clients::stream_order::SessionStreams;
+use crate::clients::turns::{StreamTurns, Turn};
 use crate::readers::{QueryPart, QueryResults, TaggedQuery};
 use crate::rpc::peer::RpcPeer;
 use crate::state::raft::{EntryRequests, Leadership, ProposalResults, RaftRefusal};
+use crate::usage::{RequestUsage, UsageBatch};
 use crate::wire::{self, AuditedChange, RequestRefusal};
 
 /// The number of operations in flight at which a stream is no longer read.
 const MAX_IN_FLIGHT: usize = 8192;
+/// The time that the log takes for one byte, at 500 MB/s. Large commands fill it sooner than the apply thread.
+const COST_OF_BYTE: Duration = Duration::from_nanos(2);
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 /// The interval at which an idle stream checks whether its key was revoked.
 const KEY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -85,6 +92,7 @@ impl MetadataService {
         let (completion_tx, completion_rx) = mpsc::unbounded_channel();
         let requester = Requester::from_request(&request);
         let from = RpcPeer::source_of(&request);
+        let stream_id = self.0.clients.next_stream.fetch_add(1, Ordering::Relaxed);
         let client = ClientStream {
             service: self.0.clone(),
             identity: StreamIdentity {
@@ -101,7 +109,8 @@ impl MetadataService {
             term: 0,
             reads_only: false,
             level: ClusterLevel::FIRST,
-            stream_id: self.0.clients.next_stream.fetch_add(1, Ordering::Relaxed),
+            stream_id,
+            turns: StreamTurns::new(self.0.clients.turns.clone(), stream_id),
             session_streams: None,
             changed: Arc::new(Notify::new()),
         };
@@ -118,7 +127,10 @@ enum StreamCompletion {
     },
     Reads(QueryResults),
     /// The result of a job of the reader threads. `ReadsRefused` also ends one.
-    QueryPart(QueryPart),
+    QueryPart {
+        user: u32,
+        part: QueryPart,
+    },
     ReadsRefused {
         tags: Vec<u64>,
         refusal: RaftRefusal,
@@ -128,9 +140,9 @@ enum StreamCompletion {
 /// An operation that has no reply yet.
 struct PendingOperation {
     operation: AuditedOperation,
-    since: Instant,
     /// The principal on whose behalf it runs.
     principal: Option<Arc<Principal>>,
+    usage: RequestUsage,
 }
 
 /// The reason why a stream ends.
@@ -156,6 +168,7 @@ struct ClientStream {
     level: ClusterLevel,
     /// The id that distinguishes this stream from others of the same session.
     stream_id: u64,
+    turns: StreamTurns,
     /// Set with the session.
     session_streams: Option<Arc<SessionStreams>>,
     /// Notified when a watched inode has changed.
@@ -186,7 +199,10 @@ struct StreamChannels {
 /// The bookkeeping for operations that have no reply yet.
 #[derive(Default)]
 struct InFlightOperations {
+    /// The number of operations that have been decoded and have no result.
     in_flight: usize,
+    /// The commands that wait for a turn. They are dropped with the stream.
+    commands: WaitingCommands,
     /// The pending operations, by tag.
     pending: HashMap<u64, PendingOperation>,
     /// The block and the surviving storages of each `NextGeneration`, by tag.
@@ -197,8 +213,10 @@ struct InFlightOperations {
     audit_records: Vec<AuditRecord>,
     /// The queries that wait for an event.
     feed_waits: JoinSet<TaggedQuery>,
-    /// The queries that wait for a job of the reader threads. They are dropped with the stream.
-    waiting_queries: VecDeque<TaggedQuery>,
+    /// The queries that wait for a turn, by user. They are dropped with the stream.
+    waiting_queries: BTreeMap<u32, VecDeque<TaggedQuery>>,
+    /// The answered operations that have yet to be added to the usage.
+    usage: UsageBatch,
     reader_jobs: usize,
     /// Each proposal holds a clone until it completes.
     proposals: Arc<()>,
@@ -214,6 +232,7 @@ impl ClientStream {
             Ok(()) => self.serve().await,
             Err(end) => end,
         };
+        self.turns.pause_all();
         self.service.clients.locks.stream_closed(self.stream_id);
         self.service.clients.watches.stream_closed(self.stream_id);
         self.service.metrics.streams.dec();
@@ -308,6 +327,10 @@ impl ClientStream {
         progress_checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let has_key = self.identity.requester.has_key();
         loop {
+            if let Err(end) = self.use_ready_turns().await {
+                return end;
+            }
+            let is_full = self.is_full();
             let result = tokio::select! {
                 () = self.service.lifetime.stop.cancelled() => Err(StreamEnd::NotLeader),
                 _ = key_checks.tick(), if has_key => self.check_key(),
@@ -319,7 +342,8 @@ impl ClientStream {
                     Some(completion) => self.handle_completions(completion).await,
                     None => Err(StreamEnd::Disconnected),
                 },
-                batch = self.channel.batches.try_next(), if self.work.in_flight < MAX_IN_FLIGHT => match batch {
+                turn = self.turns.next() => self.use_turn(turn).await,
+                batch = self.channel.batches.try_next(), if !is_full => match batch {
                     Ok(Some(batch)) if batch.hello.is_some() => {
                         Err(StreamEnd::Status(Status::invalid_argument("duplicate hello")))
                     }
@@ -386,15 +410,18 @@ impl ClientStream {
     }
 
     /// Proposes updates in order, with one proposal for each log entry that they need.
-    fn propose(&self, updates: Vec<(u64, Request)>) {
+    fn propose(&self, updates: Vec<(u64, Request)>, turn: &Arc<Turn>) {
         let (all_tags, requests): (Vec<_>, Vec<_>) = updates.into_iter().unzip();
         let mut all_tags = all_tags.into_iter();
         for requests in EntryRequests::split(requests) {
             let tags = all_tags.by_ref().take(requests.as_slice().len()).collect();
             let completion_tx = self.channel.completion_tx.clone();
             let proposal = self.work.proposals.clone();
-            let on_complete = move |result| {
-                drop(proposal);
+            let turn = Arc::clone(turn);
+            let log_cost = COST_OF_BYTE * u32::try_from(requests.bytes()).unwrap_or(u32::MAX);
+            let on_complete = move |result: Result<ProposalResults, RaftRefusal>| {
+                turn.record(0, result.as_ref().ok().map(|results| results.cost + log_cost));
+                drop((proposal, turn));
                 // The send fails only if the stream has ended.
                 let _ = completion_tx.send(StreamCompletion::Updates { tags, result });
             };

@@ -16,6 +16,7 @@ use crate::clients::locks::LockQueue;
 use crate::clients::server_reports::ServerReports;
 use crate::clients::sessions::SessionActivity;
 use crate::clients::stream_order::StreamOrder;
+use crate::clients::turns::TurnScheduler;
 use crate::clients::watches::Watches;
 use crate::member::failure::FailureReporter;
 use crate::member::identity::Founder;
@@ -28,6 +29,7 @@ use crate::rpc::access::AccessControl;
 use crate::settings::NamenodeConfig;
 use crate::state::raft::{RaftHandle, SnapshotExports};
 use crate::state::store::StateStore;
+use crate::usage::QuotaDirectories;
 
 /// This namenode as a member of its Raft group.
 #[derive(Debug)]
@@ -63,6 +65,7 @@ pub(crate) struct ReplicatedState {
     /// The queue of the threads that answer queries.
     pub(crate) readers: Sender<ReaderJob>,
     pub(crate) exports: Arc<SnapshotExports>,
+    pub(crate) quotas: Arc<QuotaDirectories>,
 }
 
 /// The unreplicated state of the connected clients.
@@ -82,6 +85,7 @@ pub(crate) struct ConnectedClients {
     /// The id of the next stream.
     pub(crate) next_stream: AtomicU64,
     pub(crate) stream_order: Arc<StreamOrder>,
+    pub(crate) turns: Arc<TurnScheduler>,
 }
 
 /// The handles that track and stop the tasks of the services.

@@ -74,11 +74,13 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The results of the requests of one proposal, in order.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct ProposalResults {
     /// An applied index that includes these requests.
     pub(crate) applied: u64,
     pub(crate) outcomes: Vec<Result<Reply, namespace::Error>>,
+    /// The time of the apply thread that they have taken.
+    pub(crate) cost: Duration,
 }
 
 /// Receives the results of a proposal. It runs on a thread of this module, and must not block.
@@ -388,8 +390,8 @@ pub(crate) trait StateObserver: Send + 'static {
     fn keys_changed(&mut self, keys: Vec<namespace::token_key::TokenKey>);
     /// Receives changed storage classes.
     fn classes_changed(&mut self, classes: namespace::class::ClassTable);
-    /// Receives the encryption keys of an installed snapshot.
-    fn named_keys_replaced(&mut self, keys: namespace::named_key::NamedKeyTable);
+    /// Receives the encryption keys of an installed snapshot, which has replaced all rows.
+    fn snapshot_installed(&mut self, keys: namespace::named_key::NamedKeyTable);
     /// Receives the writes of a batch before they are visible.
     fn storing(&mut self, writes: &[RowWrite]) -> Result<(), ViewError>;
     /// Receives the writes of a batch once they are visible.

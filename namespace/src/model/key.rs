@@ -231,6 +231,10 @@ pub(crate) fn directory(inode: InodeId) -> Vec<u8> {
     number(b'd', inode.get())
 }
 
+pub(crate) fn directories() -> KeyRange {
+    KeyRange::with_prefix(vec![b'd'])
+}
+
 /// Returns the ranges of all rows that can hold an inode.
 pub(crate) fn inode_ranges() -> [KeyRange; 2] {
     b"hn".map(|tag| KeyRange::with_prefix(vec![tag]))

@@ -100,7 +100,7 @@ struct ReadAheadPart {
 
 impl ReadAheadStream {
     pub(super) fn new(file: Arc<ReaderFileState>, position: u64, end: u64, is_on_demand: bool) -> Self {
-        let memory = file.client.0.read_memory.join();
+        let memory = file.client.0.read_memory.join(file.client.requester());
         let plan = ReadAheadPlan::new(position, end, file.client.0.config.read_ahead.get());
         Self { file, memory, plan, on_demand: is_on_demand.then(OnDemandRead::default), parts: VecDeque::new() }
     }

@@ -29,7 +29,7 @@ impl FanOut {
     pub(super) fn start(client: &Client, settings: &PipelineSettings, block: &NewBlock) -> Result<Self, PipelineError> {
         assert!(settings.single_generation, "independent pipelines cannot change the generation of their block");
         warn_if_too_few_targets(settings, block);
-        let memory = Arc::new(client.0.write_memory.join());
+        let memory = Arc::new(client.0.write_memory.join(client.requester()));
         let pipelines = block.targets.iter().map(|target| {
             let replica = NewBlock { targets: vec![target.clone()], ..block.clone() };
             Pipeline::start_with_memory(client.clone(), settings.clone(), replica, Arc::clone(&memory))

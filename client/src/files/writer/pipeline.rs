@@ -121,7 +121,7 @@ impl Pipeline {
         new_block: NewBlock,
     ) -> Result<Self, PipelineError> {
         warn_if_too_few_targets(&settings, &new_block);
-        let memory = Arc::new(client.0.write_memory.join());
+        let memory = Arc::new(client.0.write_memory.join(client.requester()));
         Self::start_with_memory(client, settings, new_block, memory)
     }
 

@@ -58,7 +58,7 @@ async fn put_block_under(
     let expected = client.0.policy_cache.copies_at(place).unwrap_or(default);
     let copies = Copies { replication: options.replication.unwrap_or(expected.replication), ..expected };
     let class = client.0.storage_class.clone().or_else(|| client.0.policy_cache.class_at(place));
-    let _reserved = client.0.spares.reserve(1).await;
+    let _reserved = client.0.spares.reserve(client.requester(), 1).await;
     let block =
         store(&client.storing_in(class).encrypting_with(key), vec![content], copies, level(client, options.durability))
             .await?;

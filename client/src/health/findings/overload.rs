@@ -1,6 +1,8 @@
-//! Findings about nodes whose budgets stay spent.
+//! Findings about nodes whose budgets stay spent, and about the users who spend them.
 
 use std::time::Duration;
+
+use types::{Printable, thousands};
 
 use super::{Assessment, Cause, HealthFinding, name, seconds};
 
@@ -29,6 +31,22 @@ impl Assessment {
             let remedy = "it has too many writers: add datanodes, or raise its max_connections and its hard limit of \
                           descriptors (ulimit -Hn)";
             check(&name(datanode), time, "new writes", remedy);
+        }
+    }
+
+    pub(super) fn check_busy_users(&self, findings: &mut Vec<HealthFinding>) {
+        for user in &self.saturating_users {
+            let name =
+                user.name.as_ref().map_or_else(String::new, |name| format!("user {} with ", Printable::new(name)));
+            let requests = thousands(user.requests.round() as u64);
+            let mut description =
+                format!("{name}uid {} saturates the leader with {requests} requests a second", user.uid);
+            description
+                .extend(user.clients.first().map(|client| format!("; its busiest client is {}", client.address)));
+            let remedy = "other users get their share anyway; if this load is not intended, stop the user's job";
+            let finding = HealthFinding::notice(Cause::BusyUser, description, remedy)
+                .with_consequence("the other requests of this user wait longer");
+            findings.push(finding.with_command("ashlar admin top --users --count 1"));
         }
     }
 }

@@ -14,13 +14,17 @@ impl ReplyReceiver {
 }
 
 fn submit(operations: &mut OperationTracker, scope: Scope, seconds: u64) -> ReplyReceiver {
-    let now = Instant::now();
-    let (reply_sender, receiver) = oneshot::channel();
     let op = match scope {
         Scope::Read => Op::Stat(v1::Stat::default()),
         Scope::Wait => Op::SetLock(v1::SetLock { wait: true, ..Default::default() }),
         Scope::Update | Scope::Lease(_) | Scope::CloseSession => Op::Delete(v1::Delete::default()),
     };
+    submit_op(operations, op, scope, seconds)
+}
+
+fn submit_op(operations: &mut OperationTracker, op: Op, scope: Scope, seconds: u64) -> ReplyReceiver {
+    let now = Instant::now();
+    let (reply_sender, receiver) = oneshot::channel();
     operations.queue(
         MetadataRequest {
             op,
@@ -30,6 +34,7 @@ fn submit(operations: &mut OperationTracker, scope: Scope, seconds: u64) -> Repl
             precondition: None,
             deadline: now + Duration::from_secs(seconds),
             reply_sender,
+            share: None,
         },
         now,
     );
@@ -87,6 +92,23 @@ fn sequence_window_limits_updates_but_not_reads() {
 }
 
 /// Checks invariant 1.
+#[test]
+fn unanswered_updates_leave_room_for_keep_alives_at_the_leader() {
+    let (mut operations, _first) = with_session();
+    let place = Some(v1::Where { base: 0, path: vec![b'x'; UPDATE_BYTES / 4] });
+    let large = || Op::Delete(v1::Delete { place: place.clone(), ..Default::default() });
+    let _large: Vec<_> = (0..5).map(|_| submit_op(&mut operations, large(), Scope::Update, 60)).collect();
+    let send_all = |operations: &mut OperationTracker| {
+        Vec::from_iter(std::iter::from_fn(|| operations.has_sendable().then(|| send(operations))).flatten())
+    };
+    let sent = send_all(&mut operations);
+    assert_eq!(sent.len(), 4, "the small one and three large ones");
+    let _read = submit(&mut operations, Scope::Read, 60);
+    assert_eq!(send_all(&mut operations).len(), 1);
+    deliver(&mut operations, sent[1].0, 2, done_reply());
+    assert_eq!(send_all(&mut operations).len(), 1);
+}
+
 #[test]
 fn lost_stream_resends_in_order_with_same_sequences() {
     let (mut operations, _first) = with_session();

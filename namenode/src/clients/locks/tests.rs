@@ -139,7 +139,7 @@ impl Fixture {
             let is_idle = proposals.is_empty();
             for (request, on_complete) in proposals {
                 let outcomes = vec![self.run(&request)];
-                on_complete(Ok(ProposalResults { applied: 1, outcomes }));
+                on_complete(Ok(ProposalResults { applied: 1, outcomes, ..Default::default() }));
             }
             let mut messages = 0;
             while let Ok(message) = self.thread.messages.try_recv() {
@@ -209,7 +209,7 @@ fn release_that_overtakes_conflict_is_not_missed() {
     fixture.set_lock(SESSION_A, 2, range_lock(1, (0, 9), None));
     let Ok(LockMessage::Released) = fixture.thread.messages.try_recv() else { panic!("expected a release message") };
     fixture.queue.retry_waiters(&fixture.state).expect("readable");
-    on_complete(Ok(ProposalResults { applied: 1, outcomes }));
+    on_complete(Ok(ProposalResults { applied: 1, outcomes, ..Default::default() }));
     assert_eq!(fixture.run_until_idle(), grants(&[1]));
 }
 

@@ -40,6 +40,7 @@ pub(super) fn permission(method: &str) -> Option<Permission> {
         "Admin/DefineClass" | "Admin/SetDefaultClass" | "Admin/ScrubStripes" | "Admin/RewindTime" => Superuser,
         "Admin/ListNamedKeys" | "Admin/ChangeNamedKey" | "Admin/RewrapKeys" | "Admin/CountKeyUses" => Superuser,
         "Admin/ProbeKeys" | "Admin/ReloadKeys" | "Admin/ListKeyUses" | "Admin/PurgeState" => Superuser,
+        "Admin/StoredUsage" | "Admin/Activity" => Superuser,
 
         "SignOn/Providers" | "SignOn/SignIn" | "SignOn/SignOut" | "SignOn/Identify" => SignIn,
         "SignOn/DescribeDirectory" | "SignOn/FindInDirectory" | "SignOn/SignOnStatus" => User,

@@ -30,7 +30,8 @@ impl ClientStream {
         let query = query.map_err(|error| StreamEnd::Status(Status::internal(error.to_string())))?;
         if let Some(pending) = self.work.pending.get_mut(&query.0) {
             // The wait does not count as latency.
-            pending.since = Instant::now();
+            pending.usage.since = Instant::now();
+            pending.usage.started = pending.usage.since;
         }
         match self.read(vec![query]) {
             Some(results) => self.handle_completions(StreamCompletion::Reads(results)).await,

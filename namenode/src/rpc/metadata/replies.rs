@@ -1,6 +1,6 @@
 //! Turns results into replies and audit entries.
 
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant};
 
 use namespace::Error;
 use namespace::command::Reply;
@@ -10,7 +10,6 @@ use tracing::warn;
 use types::Code;
 
 use super::{ClientStream, PendingOperation, StreamCompletion, StreamEnd};
-use crate::audit::AuditRecord;
 use crate::readers::QueryPart;
 use crate::rpc::jobs::NOT_FINALIZED;
 use crate::state::raft::{ProposalResults, RaftRefusal};
@@ -44,7 +43,6 @@ impl ClientStream {
         }
         self.work.in_flight = self.work.in_flight.saturating_sub(replies.len());
         self.work.progress_while_silent = None;
-        self.start_waiting_queries();
         self.reply(replies).await?;
         stream_status
     }
@@ -55,19 +53,21 @@ impl ClientStream {
         replies: &mut Vec<v1::Reply>,
     ) -> Result<(), StreamEnd> {
         if matches!(completion, StreamCompletion::ReadsRefused { .. }) {
-            self.end_reader_job(Vec::new());
+            self.end_reader_job(self.own_user(), Vec::new());
         }
         match completion {
-            StreamCompletion::QueryPart(QueryPart { results, remaining }) => {
-                self.end_reader_job(remaining);
+            StreamCompletion::QueryPart { user, part: QueryPart { results, remaining } } => {
+                self.end_reader_job(user, remaining);
                 self.collect(StreamCompletion::Reads(results), replies)?;
             }
             StreamCompletion::Reads(results) => {
+                self.record_cost(results.replies.iter().map(|reply| reply.tag), results.cost, results.turn_started);
                 replies.extend(results.replies);
                 replies
                     .extend(results.blocked.into_iter().map(|(tag, delegations)| self.blocked_reply(tag, delegations)));
             }
-            StreamCompletion::Updates { tags, result: Ok(ProposalResults { applied, outcomes }) } => {
+            StreamCompletion::Updates { tags, result: Ok(ProposalResults { applied, outcomes, cost }) } => {
+                self.record_cost(tags.iter().copied(), cost, None);
                 for (tag, mut outcome) in tags.into_iter().zip(outcomes) {
                     match outcome {
                         Ok(Reply::DelegatedLocks { inode, .. }) => {
@@ -126,23 +126,21 @@ impl ClientStream {
             && !self.service.lifetime.stop.is_cancelled()
             && let Ok(Some(completion)) = tokio::time::timeout_at(deadline, self.channel.completion_rx.recv()).await
         {
-            let StreamCompletion::Updates { tags, result: Ok(ProposalResults { applied, outcomes }) } = completion
+            let StreamCompletion::Updates { tags, result: Ok(ProposalResults { applied, outcomes, .. }) } = completion
             else {
                 continue;
             };
             for (tag, outcome) in tags.into_iter().zip(outcomes) {
-                self.record_reply(&v1::Reply {
-                    tag,
-                    applied,
-                    result: Some(wire::reply(outcome, &self.service.datanodes)),
-                });
+                let reply = v1::Reply { tag, applied, result: Some(wire::reply(outcome, &self.service.datanodes)) };
+                self.record_reply(&reply, 0, Instant::now());
             }
         }
+        self.flush_usage();
         self.service.clients.audit.write(std::mem::take(&mut self.work.audit_records)).await;
     }
 
-    /// Records a reply in the metrics, and prepares its audit entries.
-    fn record_reply(&mut self, reply: &v1::Reply) {
+    /// Records a reply of `bytes` in the metrics, and prepares its audit entries.
+    fn record_reply(&mut self, reply: &v1::Reply, bytes: usize, now: Instant) {
         let changes = self.work.deferred.remove(&reply.tag).unwrap_or_default();
         // An operation that could not be decoded has no entry.
         let Some(pending) = self.work.pending.remove(&reply.tag) else { return };
@@ -155,29 +153,26 @@ impl ClientStream {
             let results = std::iter::repeat_n(None, committed.applied as usize).chain(refusal);
             for ((operation, principal), error_code) in changes.into_iter().zip(results) {
                 self.record(
-                    PendingOperation { operation, since: pending.since, principal: Some(principal) },
+                    PendingOperation { operation, principal: Some(principal), usage: pending.usage },
                     error_code,
+                    now,
                 );
             }
         }
-        self.record(pending, error_code);
+        self.record_usage(&pending, error_code, bytes, now);
+        self.record(pending, error_code, now);
     }
 
-    fn record(&mut self, PendingOperation { operation, since, principal }: PendingOperation, error_code: Option<Code>) {
-        self.service.metrics.record_reply(&operation, error_code, since.elapsed());
+    fn record(
+        &mut self,
+        PendingOperation { operation, principal, usage }: PendingOperation,
+        error_code: Option<Code>,
+        now: Instant,
+    ) {
+        self.service.metrics.record_reply(&operation, error_code, now.duration_since(usage.since));
         if self.service.clients.audit.should_log(operation.class, error_code) {
-            let at = SystemTime::now();
-            let from = self.identity.from.clone();
-            let session = self.identity.session;
-            self.work.audit_records.push(AuditRecord {
-                at,
-                operation,
-                principal,
-                by: String::new(),
-                from,
-                session,
-                error_code,
-            });
+            let record = self.audit_record(operation, principal, error_code);
+            self.work.audit_records.push(record);
         }
     }
 
@@ -196,13 +191,17 @@ impl ClientStream {
 
     /// Sends replies in batches that fit a message.
     pub(super) async fn reply(&mut self, replies: Vec<v1::Reply>) -> Result<(), StreamEnd> {
+        if replies.is_empty() {
+            return Ok(());
+        }
+        let now = Instant::now();
         let mut batch = v1::ReplyBatch::default();
         let mut bytes = 0;
         let mut send_result = Ok(());
         for mut reply in replies {
             self.recall_tested_locks(&mut reply);
-            self.record_reply(&reply);
             let size = reply.encoded_len();
+            self.record_reply(&reply, size, now);
             if bytes + size > BATCH_BYTES && !batch.replies.is_empty() {
                 let full_batch = std::mem::take(&mut batch);
                 if send_result.is_ok() {
@@ -216,15 +215,21 @@ impl ClientStream {
         if send_result.is_ok() && !batch.replies.is_empty() {
             send_result = self.send(batch).await;
         }
+        self.flush_usage();
         // The audit entries are queued last, so that replies never wait for the audit log.
         let audit_records = std::mem::take(&mut self.work.audit_records);
         self.service.clients.audit.write(audit_records).await;
         send_result
     }
 
-    pub(super) async fn send(&self, mut batch: v1::ReplyBatch) -> Result<(), StreamEnd> {
+    pub(super) async fn send(&mut self, mut batch: v1::ReplyBatch) -> Result<(), StreamEnd> {
         batch.probe_interval_ms =
             self.service.clients.watches.probe_interval().as_millis().try_into().unwrap_or(u32::MAX);
+        batch.command_window = self.service.clients.turns.command_window();
+        if self.channel.replies.capacity() == 0 {
+            // The wait for the client must not hold up other streams. The next event resumes the turns.
+            self.turns.pause_all();
+        }
         match tokio::time::timeout(SEND_TIMEOUT, self.channel.replies.send(Ok(batch))).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) => Err(StreamEnd::Disconnected),

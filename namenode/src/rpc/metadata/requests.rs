@@ -16,13 +16,14 @@ use namespace::user::UserEdit;
 use namespace::{AccessContext, Error, QueryError, class, named_key, query};
 use proto::v1::op::Kind;
 use proto::{SAFE_MODE, v1};
-use tracing::{debug, warn};
+use tracing::warn;
 use types::storage_class::ClassId;
 use types::{Code, ErrorClass, InodeId, Reason, Sequence, SessionId, Timestamp};
 
 use super::decode::DecodedOp;
 use super::{ClientStream, PendingOperation, StreamCompletion, StreamEnd, TaggedQuery};
 use crate::clients::locks::{self, LockWait, LockWaitOutcome};
+use crate::clients::turns::Turn;
 use crate::clients::watches::MAX_WATCHES_PER_STREAM;
 use crate::datanodes::{NotEnoughDatanodes, PlacementRequest};
 use crate::leader::LeaderEvent;
@@ -30,11 +31,20 @@ use crate::queries::ClientQuery;
 use crate::readers::QueryResults;
 use crate::rpc::jobs::NOT_FINALIZED;
 use crate::settings::NamenodeSettings;
+use crate::usage::RequestUsage;
 use crate::wire::{self, ClientRequest, RequestRefusal, TargetConstraints};
+
+/// An operation that has not been decoded yet.
+pub(super) struct ArrivedOp {
+    pub(super) op: v1::Op,
+    /// The uid that it counts for.
+    pub(super) user: u32,
+    pub(super) since: Instant,
+}
 
 /// The operations of a batch, grouped by how they are served.
 #[derive(Default)]
-struct RequestBatch {
+pub(super) struct RequestBatch {
     updates: Vec<(u64, Request)>,
     reads: Vec<TaggedQuery>,
     /// The replies that are ready immediately, mostly refusals.
@@ -42,6 +52,14 @@ struct RequestBatch {
     lock_wait_count: usize,
     /// Whether the cluster is in safe mode.
     safe_mode: bool,
+}
+
+impl RequestBatch {
+    /// Adds the reads and the replies of a batch whose updates are proposed.
+    pub(super) fn append(&mut self, other: Self) {
+        self.reads.extend(other.reads);
+        self.replies.extend(other.replies);
+    }
 }
 
 /// The parts of an operation that apply only to updates.
@@ -53,20 +71,8 @@ struct UpdateTerms {
 }
 
 impl ClientStream {
-    /// Starts the operations of one batch.
-    pub(super) async fn handle_batch(&mut self, ops: Vec<v1::Op>) -> Result<(), StreamEnd> {
-        if ops.is_empty() {
-            return Ok(());
-        }
-        self.check_key()?;
-        let batch = match self.session_streams.clone() {
-            Some(streams) => streams.admit(self.stream_id, || self.start_updates(ops)),
-            None => Some(self.start_updates(ops)),
-        };
-        let Some(mut batch) = batch else {
-            debug!("requests have arrived on a stream that their session has left");
-            return Err(StreamEnd::Disconnected);
-        };
+    /// Starts the reads of a batch, and sends the replies that are ready.
+    pub(super) async fn answer(&mut self, mut batch: RequestBatch) -> Result<(), StreamEnd> {
         self.park_feed_reads(&mut batch.reads);
         let direct_results = self.read(batch.reads);
         self.reply(batch.replies).await?;
@@ -76,15 +82,16 @@ impl ClientStream {
         }
     }
 
-    /// Proposes the updates of a batch. Returns its reads, and the replies that are ready.
-    fn start_updates(&mut self, ops: Vec<v1::Op>) -> RequestBatch {
-        if let Some(session) = self.identity.session {
-            self.service.clients.sessions.touch(session);
+    /// Proposes the updates among some operations, which need a turn. Returns the reads, and the replies that are ready.
+    pub(super) fn start_operations(&mut self, ops: Vec<ArrivedOp>, turn: Option<&Arc<Turn>>) -> RequestBatch {
+        if ops.is_empty() {
+            return RequestBatch::default();
         }
         let mut batch =
             RequestBatch { safe_mode: self.service.member.settings.is_safe_mode(), ..RequestBatch::default() };
         let settings = self.service.member.settings.current();
-        for op in ops {
+        let is_shared = turn.is_some_and(|turn| self.service.clients.turns.is_shared(turn.started));
+        for ArrivedOp { op, user, since } in ops {
             let tag = op.tag;
             let mut kind = op.kind;
             let policy = self.inherited_policy(kind.as_ref(), op.principal.as_ref());
@@ -114,7 +121,9 @@ impl ClientStream {
                 }
                 let operation = request.audit();
                 let principal = self.identity.principal.clone();
-                self.work.pending.insert(tag, PendingOperation { operation, since: Instant::now(), principal });
+                let mut usage = RequestUsage::new(user, since, turn.map_or(since, |turn| turn.started));
+                self.estimate_usage(&request, is_shared, &mut usage);
+                self.work.pending.insert(tag, PendingOperation { operation, principal, usage });
                 let is_proxy = op.principal.as_ref().is_some_and(|claimed| claimed.is_proxy);
                 let principal = self.resolve_principal(op.principal)?;
                 if let Some(pending) = self.work.pending.get_mut(&tag) {
@@ -141,7 +150,9 @@ impl ClientStream {
             _ => None,
         }));
         self.work.in_flight += batch.updates.len() + batch.reads.len() + batch.lock_wait_count;
-        self.propose(std::mem::take(&mut batch.updates));
+        if let Some(turn) = turn {
+            self.propose(std::mem::take(&mut batch.updates), turn);
+        }
         batch
     }
 
@@ -451,7 +462,7 @@ impl ClientStream {
                 LockWaitOutcome::Refused(code, message) => {
                     let result = Some(v1::reply::Result::Error(proto::error(code, message)));
                     let replies = vec![v1::Reply { tag, applied: progress.applied.get(), result }];
-                    StreamCompletion::Reads(QueryResults { replies, blocked: Vec::new() })
+                    StreamCompletion::Reads(QueryResults { replies, ..QueryResults::default() })
                 }
             });
         });

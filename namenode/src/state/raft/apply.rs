@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use consensus::{AppliedState, Committed, LogStore, Manifest};
 use crossbeam_channel::{Receiver as SignalReceiver, RecvTimeoutError, Sender as SignalSender};
@@ -118,8 +118,10 @@ impl Applier {
         let has_watches = self.observer.is_watched();
         let observer = &self.observer;
         let mut watched_changes = Vec::new();
+        let mut request_times = vec![Instant::now()];
         let execution =
             consensus::execute_watched(&mut overlay, &mut self.state, entries, |before, request, writes| {
+                request_times.push(Instant::now());
                 if has_watches {
                     let changes =
                         namespace::changes::changes(before, &request.command, writes, |inode| observer.watches(inode))?;
@@ -165,14 +167,16 @@ impl Applier {
             let keys = namespace::query::token_keys(&self.store).map_err(|error| error.to_string())?;
             self.observer.keys_changed(keys);
         }
-        for consensus::ProposalReplies { ticket, outcomes } in execution.replies {
+        let counts = Vec::from_iter(execution.replies.iter().map(|replies| replies.outcomes.len()));
+        let costs = proposal_costs(&request_times, &counts, Instant::now());
+        for (consensus::ProposalReplies { ticket, outcomes }, cost) in execution.replies.into_iter().zip(costs) {
             for outcome in &outcomes {
                 // A writer may be waiting for a copy that a former leader had planned. An audit would find it only after hours.
                 if let Err(namespace::Error::NotEnoughReplicas { block, .. }) = outcome {
                     self.observer.under_replicated(*block);
                 }
             }
-            ticket(Ok(ProposalResults { applied: self.state.index, outcomes }));
+            ticket(Ok(ProposalResults { applied: self.state.index, outcomes, cost }));
         }
         self.notify_effects(execution.effects);
         self.observer.stored(&writes).map_err(|error| error.to_string())?;
@@ -204,7 +208,7 @@ impl Applier {
         let draining_volumes = namespace::query::draining_volumes(&self.store).map_err(|error| text(&error))?;
         let keys = namespace::query::token_keys(&self.store).map_err(|error| text(&error))?;
         self.observer.classes_changed(ClassTable::load(&self.store).map_err(|error| text(&error))?);
-        self.observer.named_keys_replaced(NamedKeyTable::load(&self.store).map_err(|error| text(&error))?);
+        self.observer.snapshot_installed(NamedKeyTable::load(&self.store).map_err(|error| text(&error))?);
         self.progress.formatted.store(cluster.is_some(), Ordering::Release);
         self.progress.level.raise(self.state.level);
         self.progress.persisted.raise(self.state.index);
@@ -232,6 +236,20 @@ impl Applier {
             self.observer.garbage_added();
         }
     }
+}
+
+/// Divides the time of a batch among its proposals, which have `counts` requests. `times` has the start of the batch, and the end of each
+/// request. The write of the batch is divided in the same proportions.
+fn proposal_costs(times: &[Instant], counts: &[usize], end: Instant) -> Vec<Duration> {
+    let executing = times[times.len() - 1] - times[0];
+    let scale = if executing.is_zero() { 1.0 } else { (end - times[0]).div_duration_f64(executing) };
+    // The requests that no proposal of this member waits for are those of an earlier leader, and come first.
+    let mut position = times.len() - 1 - counts.iter().sum::<usize>();
+    let cost = |count: &usize| {
+        position += count;
+        (times[position] - times[position - count]).mul_f64(scale)
+    };
+    counts.iter().map(cost).collect()
 }
 
 fn total_bytes(entries: &[Committed<ProposalCallback>]) -> usize {
@@ -273,5 +291,19 @@ impl Flusher {
             }
             Err(error) => self.failures.abort("flush thread", error),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn proposal_costs_its_requests_and_its_part_of_the_write() {
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let costs = proposal_costs(&[0, 2, 3, 4, 10].map(at), &[2, 0, 1], at(20));
+        assert_eq!(costs, [4, 0, 12].map(Duration::from_secs));
+        assert_eq!(proposal_costs(&[start], &[0], at(1)), [Duration::ZERO]);
     }
 }

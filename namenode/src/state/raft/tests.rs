@@ -13,7 +13,7 @@ struct NoopObserver;
 
 impl StateObserver for NoopObserver {
     fn classes_changed(&mut self, _: namespace::class::ClassTable) {}
-    fn named_keys_replaced(&mut self, _: namespace::named_key::NamedKeyTable) {}
+    fn snapshot_installed(&mut self, _: namespace::named_key::NamedKeyTable) {}
     fn storing(&mut self, _: &[RowWrite]) -> Result<(), ViewError> {
         Ok(())
     }
