@@ -29,9 +29,10 @@ const CLIENT: Layers = &[
 
 const S3_GATEWAY: Layers = &[
     ("protocol", &[]),
-    ("auth", &["protocol"]),
+    ("sharing", &[]),
+    ("auth", &["protocol", "sharing"]),
     ("operations", &["protocol", "auth"]),
-    ("http", &["protocol", "auth", "settings"]),
+    ("http", &["protocol", "sharing", "auth", "settings"]),
     ("delivery", &["protocol"]),
     ("service", &["protocol", "auth", "operations"]),
 ];

@@ -223,7 +223,10 @@ fn every_key_is_documented() {
             advertise: listen(),
             ..datanode::DatanodeSettings::default()
         }),
-        serde_json::to_value(s3_gateway::S3Settings::default()),
+        serde_json::to_value(s3_gateway::S3Settings {
+            limits: toml::from_str("users.ann.requests = 1").expect("the limits are valid"),
+            ..s3_gateway::S3Settings::default()
+        }),
         serde_json::to_value(hdfs_gateway::HdfsSettings::default()),
         serde_json::to_value(client::Config::default()),
     ];

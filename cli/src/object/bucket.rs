@@ -1,7 +1,8 @@
 //! `ashlar object mb` and `rb`: create and remove buckets.
 
-use client::{Client, MkdirOptions};
-use types::{Code, Name, Path};
+use client::Client;
+use s3_gateway::BucketPlace;
+use types::{Code, Path};
 
 use super::name;
 use crate::base::exit::{CliError, with_advice};
@@ -9,10 +10,6 @@ use crate::base::failures::FailureTracker;
 
 /// The directory in which gateways create buckets by default.
 const ROOT: &str = s3_gateway::DEFAULT_ROOT;
-/// The mode of the root: all users may create buckets, but remove only their own.
-const ROOT_MODE: u32 = 0o1777;
-/// The mode of a new bucket. Other users have no access until the owner grants it by mode or policy.
-const BUCKET_MODE: u32 = 0o700;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct MakeBucketArgs {
@@ -36,26 +33,13 @@ pub(super) async fn make(client: &Client, args: MakeBucketArgs) -> Result<(), Cl
     let root = Path::parse(args.root.as_bytes()).map_err(usage_error)?;
     let mut failures = FailureTracker::default();
     for bucket in &args.buckets {
-        let path = Name::new(bucket.as_bytes()).and_then(|name| root.join(name)).map_err(usage_error)?;
-        if let Err(failure) = create_bucket(client, bucket, &root, &path).await {
-            failures.add(failure)?;
+        let place =
+            BucketPlace::new(&root, bucket).map_err(|problem| CliError::Usage(format!("{}: {problem}", args.root)))?;
+        if let Err(error) = place.create_own(client).await {
+            failures.add(error.into())?;
         }
     }
     failures.result()
-}
-
-async fn create_bucket(client: &Client, bucket: &str, root: &Path, path: &Path) -> Result<(), CliError> {
-    let objects = client.objects();
-    let result = match objects.create_bucket(bucket, path, BUCKET_MODE).await {
-        // The root does not exist until the first gateway has started.
-        Err(error) if error.code() == Code::NotFound => {
-            let options = MkdirOptions { parents: true, mode: ROOT_MODE, ..MkdirOptions::default() };
-            client.mkdir(root, options).await?;
-            objects.create_bucket(bucket, path, BUCKET_MODE).await
-        }
-        result => result,
-    };
-    result.map(|_| ()).map_err(CliError::from)
 }
 
 pub(super) async fn remove(client: &Client, args: RemoveBucketArgs) -> Result<(), CliError> {

@@ -7,6 +7,7 @@ mod tail;
 mod write;
 
 use client::{Relay, Timestamp};
+use http_listener::ConnectionSlot;
 use tokio::net::TcpStream;
 use tracing::info;
 
@@ -20,6 +21,7 @@ use crate::protocol::reader::{self, FrameReader, FrameWriter};
 
 struct DataConnection<'a> {
     state: &'a GatewayState,
+    slot: ConnectionSlot,
     reader: FrameReader,
     writer: FrameWriter,
     /// Whether the request in progress has had its response, so that an error cannot be sent as one.
@@ -29,11 +31,11 @@ struct DataConnection<'a> {
     last_read: Option<read::OpenBlock>,
 }
 
-pub(crate) async fn serve(state: &GatewayState, stream: TcpStream, endpoints: Endpoints) {
+pub(crate) async fn serve(state: &GatewayState, stream: TcpStream, endpoints: Endpoints, slot: ConnectionSlot) {
     let (reader, writer) = reader::split(stream, state.settings().idle_timeout);
     let needs_protection = !state.identity.allows_plaintext(&endpoints);
     let mut connection =
-        DataConnection { state, reader, writer, has_responded: false, needs_protection, last_read: None };
+        DataConnection { state, slot, reader, writer, has_responded: false, needs_protection, last_read: None };
     let Err(error) = connection.serve_requests().await else { return };
     state.metrics.failed_transfers.inc();
     if error.class == ExceptionClass::Sasl && connection.reader.is_protected() {
@@ -77,7 +79,8 @@ impl DataConnection<'_> {
                 }
                 Some(DataRequest::Read(request)) => {
                     timeout = self.state.settings().idle_timeout;
-                    self.read_block(request).await?
+                    // Clients expect that a connection which they have kept may be closed.
+                    self.read_block(request).await? && !self.slot.should_yield()
                 }
                 Some(DataRequest::Checksum(request)) => self.checksum_block(request).await.map(|()| true)?,
                 Some(DataRequest::Write(request)) => self.write_block(request).await.map(|()| false)?,
@@ -106,6 +109,7 @@ impl DataConnection<'_> {
         }
         let validity = claims.user_epoch.map(Timestamp::from_nanos).map_or(Validity::Unconditional, Validity::Epoch);
         let user = identity.accounts.find_valid(&claims.user, validity).await?.user;
+        self.slot.assign(user.uid);
         Ok((claims, identity.relay.acting_for(user, None)))
     }
 

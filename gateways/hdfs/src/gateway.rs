@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use async_recursion::async_recursion as boxed;
 use client::{Client, LocalNamenode, Relay};
-use http_listener::{HttpServer, ServerCertificate, TLS_HANDSHAKE, TlsError};
+use fair_share::RequestTurns;
+use http_listener::{ConnectionSlot, HttpServer, ServerCertificate, TLS_HANDSHAKE, TlsError};
 use rate_limit::{Rate, RateLimiter};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
@@ -101,13 +102,14 @@ impl BoundGateway {
             namenode,
             classes: client::ClassCache::new(client.admin()),
             metrics: HdfsMetrics::new(),
+            turns: RequestTurns::of_runtime(),
             streams: Default::default(),
             stop: stop.clone(),
         });
         let http = HttpServer::new(certificate.as_ref(), limits, stop.clone());
         tokio::spawn(stop.clone().run_until_cancelled_owned(run_background(state.clone(), address, certificate)));
         let metrics = state.metrics.connections.clone();
-        let serve = move |stream, client| serve(state.clone(), http.clone(), stream, client);
+        let serve = move |stream, client, slot| serve(state.clone(), http.clone(), stream, client, slot);
         let accept_task = tokio::spawn(http_listener::accept(listener, limits, metrics, stop.clone(), serve));
         info!(%address, "HDFS gateway started");
         HdfsGateway { address, stop, accept_task, client }
@@ -140,7 +142,13 @@ impl HdfsGateway {
 }
 
 /// Recognizes the protocol of a connection by its first byte.
-async fn serve(state: Arc<GatewayState>, http: HttpServer, stream: TcpStream, client: SocketAddr) {
+async fn serve(
+    state: Arc<GatewayState>,
+    http: HttpServer,
+    stream: TcpStream,
+    client: SocketAddr,
+    slot: ConnectionSlot,
+) {
     let mut first = [0];
     let peek = tokio::time::timeout(state.settings().header_timeout, stream.peek(&mut first));
     let (Some(Ok(Ok(1))), Ok(gateway)) = (state.stop.run_until_cancelled(peek).await, stream.local_addr()) else {
@@ -151,15 +159,15 @@ async fn serve(state: Arc<GatewayState>, http: HttpServer, stream: TcpStream, cl
         return info!(%client, "connection refused: swebhdfs:// needs `tls` in [hdfs]");
     }
     if first != [TLS_HANDSHAKE] && !first[0].is_ascii_alphabetic() {
-        return data::serve(&state, stream, endpoints).await;
+        return data::serve(&state, stream, endpoints, slot).await;
     }
     if endpoints.is_local() {
         let owner = tokio::task::block_in_place(|| socket_owner::find(&stream));
         endpoints.owner = owner.inspect_err(|error| debug!(%client, %error, "cannot identify a local client")).ok();
     }
     match first {
-        [b'h'] => rpc::serve(state, stream, endpoints).await,
-        _ => web::serve(state, http, stream, endpoints).await,
+        [b'h'] => rpc::serve(state, stream, endpoints, slot).await,
+        _ => web::serve(state, http, stream, endpoints, slot).await,
     }
 }
 

@@ -8,8 +8,15 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
+use telemetry::{UsageCounter, UsageMetrics};
 
 type Labels<const N: usize> = [(&'static str, &'static str); N];
+
+const USAGE_COUNTERS: [UsageCounter; 3] = [
+    ("calls", "Calls of RPC and WebHDFS."),
+    ("read_bytes", "Bytes of files sent to clients."),
+    ("written_bytes", "Bytes of files received from clients."),
+];
 
 #[derive(Debug)]
 pub(crate) struct HdfsMetrics {
@@ -17,8 +24,9 @@ pub(crate) struct HdfsMetrics {
     calls: Family<Labels<2>, Counter>,
     latencies: Family<Labels<1>, Histogram, fn() -> Histogram>,
     pub(crate) connections: HttpConnectionMetrics,
-    pub(crate) read_bytes: Counter,
-    pub(crate) written_bytes: Counter,
+    read_bytes: Counter,
+    written_bytes: Counter,
+    users: UsageMetrics<String, 3>,
     pub(crate) streams: Gauge,
     pub(crate) failed_transfers: Counter,
     pub(crate) refused_logins: Counter,
@@ -36,6 +44,7 @@ impl HdfsMetrics {
             connections: HttpConnectionMetrics::default(),
             read_bytes: Counter::default(),
             written_bytes: Counter::default(),
+            users: UsageMetrics::new("user", USAGE_COUNTERS),
             streams: Gauge::default(),
             failed_transfers: Counter::default(),
             refused_logins: Counter::default(),
@@ -49,6 +58,7 @@ impl HdfsMetrics {
         metrics.connections.register(registry);
         registry.register("read_bytes", "Bytes of files sent to clients", metrics.read_bytes.clone());
         registry.register("written_bytes", "Bytes of files received from clients", metrics.written_bytes.clone());
+        registry.register_collector(Box::new(metrics.users.clone()));
         registry.register("streams", "Blocks that are being written", metrics.streams.clone());
         registry.register(
             "failed_transfers",
@@ -77,6 +87,20 @@ impl HdfsMetrics {
     pub(crate) fn record_call(&self, method: &'static str, result: &'static str, started: Instant) {
         self.calls.get_or_create(&[("method", method), ("result", result)]).inc();
         self.latencies.get_or_create(&[("method", method)]).observe(started.elapsed().as_secs_f64());
+    }
+
+    pub(crate) fn record_caller(&self, user: &str) {
+        self.users.record(user, [1, 0, 0], Instant::now());
+    }
+
+    pub(crate) fn record_read(&self, user: &str, bytes: usize) {
+        self.read_bytes.inc_by(bytes as u64);
+        self.users.record(user, [0, bytes as u64, 0], Instant::now());
+    }
+
+    pub(crate) fn record_write(&self, user: &str, bytes: usize) {
+        self.written_bytes.inc_by(bytes as u64);
+        self.users.record(user, [0, 0, bytes as u64], Instant::now());
     }
 
     pub(crate) fn text(&self) -> String {

@@ -22,6 +22,8 @@ mod zones;
 use std::sync::Arc;
 
 use client::{CallId, ClassCache, Client, FileReader, LocalNamenode, Relay};
+use fair_share::RequestTurns;
+use http_listener::ConnectionSlot;
 use tokio_util::sync::CancellationToken;
 
 use crate::identity::accounts::{AccountLookup as _, Accounts};
@@ -49,6 +51,7 @@ pub(crate) struct GatewayState {
     pub(crate) namenode: Option<Arc<dyn LocalNamenode>>,
     pub(crate) classes: ClassCache,
     pub(crate) metrics: HdfsMetrics,
+    pub(crate) turns: RequestTurns,
     pub(crate) streams: streams::OpenStreams,
     pub(crate) stop: CancellationToken,
 }
@@ -71,13 +74,17 @@ pub(crate) struct Call {
 }
 
 impl Call {
+    /// Looks up the user, counts the connection for it, and waits for its turn.
     pub(crate) async fn new(
         state: Arc<GatewayState>,
-        endpoints: Endpoints,
+        (endpoints, slot): (Endpoints, &ConnectionSlot),
         login: Login,
         id: Option<CallId>,
     ) -> Result<Self> {
         let account = state.identity.accounts.find_valid(&login.name, login.validity).await?;
+        slot.assign(account.user.uid);
+        state.metrics.record_caller(&login.name);
+        state.turns.wait(account.user.uid).await;
         let relay = state.identity.relay.acting_for(account.user, id);
         Ok(Self { state, login, endpoints, is_superuser: account.is_superuser, relay })
     }

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use client::CallId;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
+use http_listener::ConnectionSlot;
 use prost::Message as _;
 use tokio::net::TcpStream;
 use tracing::{debug, info, warn};
@@ -28,13 +29,14 @@ use crate::protocol::reader::{self, FrameReader, FrameWriter};
 const CONCURRENT_CALLS: usize = 64;
 /// The size in bytes up to which finished replies are joined for one write.
 const JOINED_REPLIES: usize = 64 << 10;
-/// The idle timeout of a connection that needs a new key. Its client then opens another one.
-const REKEY_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The idle timeout of a connection that needs a new key, or whose place other users need. Its client opens another one for its next
+/// call. A connection that closed at once would fail a call that is on its way.
+const SHORT_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The number of a reply that ends the connection.
 const NO_CALL: i32 = -1;
 const PING: i32 = -4;
 
-pub(crate) async fn serve(state: Arc<GatewayState>, stream: TcpStream, endpoints: Endpoints) {
+pub(crate) async fn serve(state: Arc<GatewayState>, stream: TcpStream, endpoints: Endpoints, slot: ConnectionSlot) {
     let (mut reader, mut writer) = reader::split(stream, state.settings().idle_timeout);
     let handshake = tokio::time::timeout(
         state.settings().header_timeout,
@@ -42,14 +44,16 @@ pub(crate) async fn serve(state: Arc<GatewayState>, stream: TcpStream, endpoints
     );
     let ended = match handshake.await.unwrap_or_else(|_| Err(ExceptionClass::Protocol.with("the handshake timed out")))
     {
-        Ok(login) => serve_calls(&state, endpoints, login, &mut reader, &mut writer).await.inspect_err(|error| {
-            if error.class == ExceptionClass::Sasl {
-                state.metrics.invalid_messages.inc();
-                warn!(client = %endpoints.client, %error, "protected connection closed");
-            } else {
-                debug!(client = %endpoints.client, %error, "RPC connection failed");
-            }
-        }),
+        Ok(login) => {
+            serve_calls(&state, (endpoints, &slot), login, &mut reader, &mut writer).await.inspect_err(|error| {
+                if error.class == ExceptionClass::Sasl {
+                    state.metrics.invalid_messages.inc();
+                    warn!(client = %endpoints.client, %error, "protected connection closed");
+                } else {
+                    debug!(client = %endpoints.client, %error, "RPC connection failed");
+                }
+            })
+        }
         Err(error) => {
             state.metrics.refused_logins.inc();
             info!(client = %endpoints.client, %error, "connection refused");
@@ -67,7 +71,7 @@ pub(crate) async fn serve(state: Arc<GatewayState>, stream: TcpStream, endpoints
 /// Runs all calls on the task of the connection. Those that arrive together then share a batch of operations, and a write.
 async fn serve_calls(
     state: &Arc<GatewayState>,
-    endpoints: Endpoints,
+    (endpoints, slot): (Endpoints, &ConnectionSlot),
     login: Login,
     reader: &mut FrameReader,
     writer: &mut FrameWriter,
@@ -77,8 +81,8 @@ async fn serve_calls(
     let mut stopped = pin!(state.stop.cancelled());
     let mut is_open = true;
     while is_open || !calls.is_empty() {
-        let needs_new_key = reader.needs_new_key() || writer.needs_new_key();
-        let idle_timeout = if needs_new_key { REKEY_IDLE_TIMEOUT } else { state.settings().idle_timeout };
+        let should_end = calls.is_empty() && (reader.needs_new_key() || writer.needs_new_key() || slot.should_yield());
+        let idle_timeout = if should_end { SHORT_IDLE_TIMEOUT } else { state.settings().idle_timeout };
         tokio::select! {
             biased;
             () = &mut stopped, if is_open => is_open = false,
@@ -87,7 +91,7 @@ async fn serve_calls(
                 Some((header, _)) if header.call == PING => {
                     replies = calls.next().now_or_never().flatten().unwrap_or_default();
                 }
-                Some((header, rest)) => calls.push(handle_call(state, endpoints, login.clone(), header, rest)),
+                Some((header, rest)) => calls.push(handle_call(state, (endpoints, slot), login.clone(), header, rest)),
                 // Cancels the calls of a client that is gone. A call that waits out an outage could otherwise undo the
                 // work of its successor.
                 None => return Ok(()),
@@ -127,7 +131,7 @@ async fn send_replies(
 
 async fn handle_call(
     state: &Arc<GatewayState>,
-    endpoints: Endpoints,
+    connection: (Endpoints, &ConnectionSlot),
     login: Login,
     header: CallHeader,
     mut rest: Bytes,
@@ -140,7 +144,7 @@ async fn handle_call(
         let handler;
         (name, handler) = methods::find(&protocol, &method)?;
         standby::check_active(state)?;
-        let call = Call::new(state.clone(), endpoints, login, call_id(&header)).await;
+        let call = Call::new(state.clone(), connection, login, call_id(&header)).await;
         // The client then closes the connection, which it would otherwise keep using after it has got a new token.
         if call.as_ref().is_err_and(|error| error.class == ExceptionClass::InvalidToken) {
             status = ReplyStatus::Fatal;

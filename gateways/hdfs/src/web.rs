@@ -18,7 +18,7 @@ use http::header::{AUTHORIZATION, CONTENT_TYPE, WWW_AUTHENTICATE, X_CONTENT_TYPE
 use http::{HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Full, StreamBody};
-use http_listener::{HttpPeer, HttpServer};
+use http_listener::{ConnectionSlot, HttpPeer, HttpServer};
 use hyper::body::{Frame, Incoming};
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
@@ -39,9 +39,17 @@ const HINT: &str =
 
 type Body = UnsyncBoxBody<Bytes, Exception>;
 
-pub(crate) async fn serve(state: Arc<GatewayState>, http: HttpServer, stream: TcpStream, endpoints: Endpoints) {
-    http.serve(stream, endpoints.client, move |request, peer| handle_request(state.clone(), endpoints, peer, request))
-        .await;
+pub(crate) async fn serve(
+    state: Arc<GatewayState>,
+    http: HttpServer,
+    stream: TcpStream,
+    endpoints: Endpoints,
+    slot: ConnectionSlot,
+) {
+    http.serve(stream, endpoints.client, slot, move |request, peer| {
+        handle_request(state.clone(), endpoints, peer, request)
+    })
+    .await;
 }
 
 async fn handle_request(
@@ -116,7 +124,8 @@ async fn serve_user(
         Some(name) => state.identity.names().act_for(&endpoints, login, name).await?,
         None => login,
     };
-    let call = Call::new(state, endpoints, login, None).await?;
+    let slot = request.extensions().get().expect("the server adds the slot to each request");
+    let call = Call::new(state, (endpoints, slot), login, None).await?;
     let mut response = match is_fsck {
         true => fsck::run(&call, &query).await,
         false => webhdfs(call, peer, &query, request).await?,

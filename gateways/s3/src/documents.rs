@@ -8,15 +8,16 @@ use std::collections::BTreeSet;
 use std::time::SystemTime;
 
 use client::Client;
-use client::objects::DefaultRetention;
 use client::objects::lifecycle::LifecycleRule;
 use client::objects::notification::NotificationRule;
+use client::objects::{Bucket, BucketSetting, DefaultRetention};
 use quick_xml::events::Event;
 use s3s::dto::{BucketLifecycleConfiguration, CORSConfiguration, Tag};
 use s3s::{S3Error, xml};
 
 use crate::auth::policy::{self, Policy, PolicyError, PolicyRecord, WildcardPattern};
 use crate::auth::presign;
+use crate::auth::public_access::PublicAccessBlock;
 use crate::operations::settings;
 use crate::protocol::cors::CorsRules;
 use crate::protocol::parts::PartList;
@@ -70,6 +71,16 @@ pub fn check_bucket_policy(text: &str, bucket: &str, exists: impl Fn(&str) -> bo
 /// Resolves the names in the policy of a bucket, and returns the value of `BucketSetting::Policy`.
 pub async fn encode_bucket_policy(client: &Client, text: &str, bucket: &str) -> Result<Vec<u8>, InvalidDocument> {
     Ok(Box::pin(settings::parse_policy(text, bucket, client)).await?.0.encode())
+}
+
+/// Does the same for an existing bucket, and refuses a policy that its public access block does not allow.
+pub async fn encode_policy_of(client: &Client, text: &str, bucket: &Bucket) -> Result<Vec<u8>, InvalidDocument> {
+    let (record, policy) = Box::pin(settings::parse_policy(text, &bucket.name, client)).await?;
+    let block = bucket.settings.iter().find(|(setting, _)| *setting == BucketSetting::PublicAccessBlock);
+    let unreadable = || InvalidDocument("the public access block of the bucket cannot be read".to_owned());
+    let block = block.map(|(_, value)| PublicAccessBlock::decode(value).ok_or_else(unreadable)).transpose()?;
+    settings::check_public(block, &policy)?;
+    Ok(record.encode())
 }
 
 /// Returns the text in a value of `BucketSetting::Policy`, if it is readable.

@@ -35,6 +35,7 @@ use crate::protocol::document;
 use crate::self_check;
 use crate::service::OperationContext;
 use crate::settings::S3Settings;
+use crate::sharing::admission::RequestAdmission;
 
 /// The maximum size of a signed chunk in bytes. A chunk is buffered until its signature is verified.
 const MAX_CHUNK_SIZE: usize = 16 << 20;
@@ -57,6 +58,8 @@ pub enum Error {
     Zero(&'static str),
     #[error("max_credential_lifetime must be between 1s and 12h")]
     CredentialLifetime,
+    #[error("{0}")]
+    Limits(String),
     #[error(transparent)]
     Secret(#[from] SecretError),
     #[error("{root:?} cannot be used as the bucket directory: {problem}")]
@@ -99,7 +102,8 @@ impl S3Gateway {
         let dispatcher = NotificationDispatcher::new(client.clone(), sealing_key.clone(), region.clone(), stop.clone());
         let rules_changed = dispatcher.waker();
         let context = OperationContext { buckets: buckets.clone(), root, region, md5_etags, rules_changed };
-        let authorizer = S3Authorizer { identities: identities.clone(), buckets: buckets.clone() };
+        let admission = Arc::new(RequestAdmission::new(&settings.limits));
+        let authorizer = S3Authorizer { identities: identities.clone(), buckets: buckets.clone(), admission };
         let by_host = two_pass_service(&context, &authorizer, || parse_domains(&settings))?;
         let by_path = two_pass_service(&context, &authorizer, || Ok(None))?;
         let hosts = HostResolver::new(parse_domains(&settings)?, buckets.clone());

@@ -12,7 +12,7 @@
 //! 6. A temporary access key works only with its session token. A key or a session with a policy works only for actions that it allows.
 //! 7. A customer key is never stored or logged. Under SSE-KMS and SSE-C, no digest of the content is stored in plaintext.
 //!
-//! The layers, from the bottom: `protocol`, `auth`, `operations`, `http` and `delivery`, `service`, `gateway`.
+//! The layers, from the bottom: `protocol` and `sharing`, `auth`, `operations`, `http` and `delivery`, `service`, `gateway`.
 
 mod auth;
 mod delivery;
@@ -27,6 +27,7 @@ mod protocol;
 mod self_check;
 mod service;
 mod settings;
+mod sharing;
 
 pub use auth::presign::{MAX_LIFETIME, Presign, PresignError};
 pub use gateway::{Error, S3Gateway};
@@ -34,6 +35,7 @@ pub use http_listener::TlsSettings;
 pub use new_bucket::BucketPlace;
 pub use protocol::compatibility::Compatibility;
 pub use settings::S3Settings;
+pub use sharing::limits::{S3Limit, S3Limits};
 
 /// The default directory of new buckets.
 pub const DEFAULT_ROOT: &str = "/s3";

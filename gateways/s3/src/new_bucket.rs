@@ -1,7 +1,7 @@
 //! Creates buckets on behalf of their owners, as the gateway would.
 
 use client::{Client, Error, MkdirOptions, User};
-use types::{Name, Path};
+use types::{Code, Name, Path};
 
 use crate::operations::bucket::BUCKET_MODE;
 
@@ -34,5 +34,20 @@ impl BucketPlace {
             .mkdir(&self.path, MkdirOptions { uid: Some(owner.uid), gid: Some(owner.gid), ..options(BUCKET_MODE) })
             .await?;
         client.objects().create_bucket(&self.name, &self.path, BUCKET_MODE).await.map(drop)
+    }
+
+    /// Creates a private bucket that belongs to the user of `client`.
+    pub async fn create_own(&self, client: &Client) -> Result<(), Error> {
+        let objects = client.objects();
+        match objects.create_bucket(&self.name, &self.path, BUCKET_MODE).await {
+            // The root does not exist until the first gateway has started.
+            Err(error) if error.code() == Code::NotFound => {
+                client
+                    .mkdir(&self.root, MkdirOptions { parents: true, mode: ROOT_MODE, ..MkdirOptions::default() })
+                    .await?;
+                objects.create_bucket(&self.name, &self.path, BUCKET_MODE).await.map(drop)
+            }
+            result => result.map(drop),
+        }
     }
 }

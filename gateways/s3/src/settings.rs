@@ -10,6 +10,7 @@ use types::ByteSize;
 
 use crate::protocol::compatibility::Compatibility;
 use crate::protocol::sts::request::MAX_CREDENTIAL_LIFETIME;
+use crate::sharing::limits::S3Limits;
 
 /// The settings of a gateway. Every field has a default; unknown keys are refused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,15 +53,18 @@ pub struct S3Settings {
     pub access_log: Option<PathBuf>,
     /// The networks that may read metrics without an access key, in addition to this host.
     pub metrics_from: Networks,
-    /// Whether every client may read metrics.
+    /// Whether every client may read metrics, except those about usage.
     pub public_metrics: bool,
     /// The longest lifetime of temporary credentials. A client that requests more gets this.
     #[serde(with = "types::duration")]
     pub max_credential_lifetime: Duration,
+    /// The limits on the requests and the bandwidth of users and buckets.
+    #[serde(skip_serializing_if = "S3Limits::is_empty")]
+    pub limits: S3Limits,
 }
 
 impl S3Settings {
-    pub(crate) fn limits(&self) -> HttpLimits {
+    pub(crate) fn http_limits(&self) -> HttpLimits {
         let &Self { connections, connections_per_address, header_timeout, idle_timeout, .. } = self;
         HttpLimits {
             connections,
@@ -88,7 +92,7 @@ impl S3Settings {
         if !(Duration::from_secs(1)..=MAX_CREDENTIAL_LIFETIME).contains(&self.max_credential_lifetime) {
             return Err(crate::Error::CredentialLifetime);
         }
-        Ok(())
+        self.limits.check().map_err(crate::Error::Limits)
     }
 }
 
@@ -114,6 +118,7 @@ impl Default for S3Settings {
             metrics_from: Networks::default(),
             public_metrics: false,
             max_credential_lifetime: MAX_CREDENTIAL_LIFETIME,
+            limits: S3Limits::default(),
         }
     }
 }

@@ -10,8 +10,8 @@
 //! 4. An accept error, such as running out of descriptors, does not stop the server.
 //! 5. A request that expects `100 Continue` gets it, even if its body is empty.
 //! 6. A certificate is reloaded without a restart when its files change. Unusable files are ignored.
+//! 7. A user cannot keep the last connections open between requests, if the handler assigns connections to users.
 
-mod addresses;
 mod certificate;
 mod credentials;
 mod head;
@@ -22,6 +22,7 @@ mod pace;
 mod peer;
 mod reload;
 mod server;
+mod slots;
 
 use std::convert::Infallible;
 use std::error::Error;
@@ -43,10 +44,10 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{debug, warn};
 
-use crate::addresses::AddressLimiter;
 use crate::head::{HeadTimer, ReadCount};
 use crate::idle::IdleTimeoutStream;
 use crate::interim::{InterimRequest, InterimStream};
+use crate::slots::ConnectionTable;
 
 pub use certificate::{TlsError, TlsSettings};
 pub use credentials::basic_credentials;
@@ -56,6 +57,7 @@ pub use pace::{BodyError, MinBodyRate, PacedBody};
 pub use peer::{HttpPeer, TlsSession, authority, is_forwarded};
 pub use reload::{CertificateStatus, ServerCertificate};
 pub use server::{HttpListener, HttpServer, TLS_HANDSHAKE};
+pub use slots::ConnectionSlot;
 
 /// The maximum total size of a request's header names and values, in bytes. S3 allows 8 KiB, a quarter of it for user
 /// metadata.
@@ -124,18 +126,20 @@ pub async fn accept<F>(
     limits: HttpLimits,
     metrics: HttpConnectionMetrics,
     stop: CancellationToken,
-    serve: impl Fn(TcpStream, SocketAddr) -> F,
+    serve: impl Fn(TcpStream, SocketAddr, ConnectionSlot) -> F,
 ) where
     F: Future<Output = ()> + Send + 'static,
 {
     descriptors::lengthen_queue(&listener);
     let permits = Arc::new(Semaphore::new(limits.connections));
-    let limiter = AddressLimiter::new(limits.connections_per_address);
+    let table = ConnectionTable::new(limits.connections, limits.connections_per_address);
     let tracker = TaskTracker::new();
     loop {
         let incoming = async {
             let permit = Arc::clone(&permits).acquire_owned().await.expect("the semaphore is never closed");
-            match limits.descriptors.check() {
+            let descriptors = limits.descriptors.check();
+            table.set_lacks_descriptors(descriptors.is_err());
+            match descriptors {
                 Ok(()) => (permit, listener.accept().await),
                 Err(error) => (permit, Err(error)),
             }
@@ -146,7 +150,7 @@ pub async fn accept<F>(
         };
         match incoming {
             Ok((stream, peer)) => {
-                let Some(slot) = limiter.try_acquire(peer.ip()) else {
+                let Some(slot) = table.try_acquire(peer.ip()) else {
                     metrics.refused.inc();
                     debug!(%peer, "connection limit of the address reached");
                     continue;
@@ -155,7 +159,7 @@ pub async fn accept<F>(
                     debug!(%peer, %error, "connection lost during setup");
                     continue;
                 }
-                let connection = serve(stream, peer);
+                let connection = serve(stream, peer, slot.clone());
                 let open_connections = metrics.open.clone();
                 tracker.spawn(async move {
                     open_connections.inc();

@@ -6,7 +6,9 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use http::{Request, Response};
+use futures::FutureExt as _;
+use http::header::CONNECTION;
+use http::{HeaderValue, Request, Response, Version};
 use hyper::body::{Body, Incoming};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
@@ -16,6 +18,7 @@ use tracing::debug;
 
 use crate::peer::{HttpPeer, TlsSession};
 use crate::reload::{CertificateStatus, ServerCertificate};
+use crate::slots::ConnectionSlot;
 use crate::{HttpConnectionMetrics, HttpLimits, accept, serve_connection};
 
 /// The first byte of a TLS connection. No HTTP method starts with it.
@@ -48,7 +51,7 @@ impl HttpListener {
     {
         let Self { listener, certificate, limits, metrics } = self;
         let server = HttpServer::new(certificate.as_ref(), limits, stop.clone());
-        let serve = |stream, address| server.clone().serve(stream, address, handler.clone());
+        let serve = |stream, address, slot| server.clone().serve(stream, address, slot, handler.clone());
         let accept_loop = accept(listener, limits, metrics.clone(), stop, serve);
         let Some(certificate) = certificate else { return accept_loop.await };
         tokio::select! {
@@ -78,11 +81,12 @@ impl HttpServer {
         Self { acceptor: certificate.map(ServerCertificate::acceptor), limits, stop }
     }
 
-    /// Serves the requests of one connection until it closes or the server stops.
+    /// Serves the requests of one connection until it closes or the server stops. Each request has `slot` as an extension.
     pub async fn serve<F, B>(
         self,
         stream: TcpStream,
         address: SocketAddr,
+        slot: ConnectionSlot,
         handler: impl Fn(Request<Incoming>, HttpPeer) -> F + Send + Sync + 'static,
     ) where
         F: Future<Output = Response<B>> + Send + 'static,
@@ -93,7 +97,19 @@ impl HttpServer {
         let Self { acceptor, limits, stop } = self;
         let Some((stream, tls)) = negotiate(stream, address, acceptor, limits.header_timeout).await else { return };
         let peer = HttpPeer { address, tls };
-        serve_connection(stream, address, limits, stop, move |request| handler(request, peer)).await;
+        let handler = move |mut request: Request<Incoming>| {
+            // A client of HTTP/2 needs only one connection.
+            let may_yield = request.version() <= Version::HTTP_11;
+            let slot = slot.clone();
+            request.extensions_mut().insert(slot.clone());
+            handler(request, peer).map(move |mut response| {
+                if may_yield && slot.should_yield() {
+                    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+                }
+                response
+            })
+        };
+        serve_connection(stream, address, limits, stop, handler).await;
     }
 }
 

@@ -32,7 +32,7 @@ async fn serve(limits: HttpLimits, gate: Arc<Semaphore>) -> HelloServer {
     let connection_stop = stop.clone();
     let request_received = Arc::new(Notify::new());
     let notify = request_received.clone();
-    let serve = move |stream, peer| {
+    let serve = move |stream, peer, _| {
         let gate = gate.clone();
         let notify = notify.clone();
         serve_connection(stream, peer, limits, connection_stop.clone(), move |_: Request<Incoming>| {

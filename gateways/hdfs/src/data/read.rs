@@ -114,20 +114,20 @@ impl DataConnection<'_> {
         let mut next = first;
         while let Some(bytes) = next {
             // A client that seeks closes the connection.
-            if self.send_packets(sender.push(bytes)).await.is_err() {
+            if self.send_packets(&block.claims.user, sender.push(bytes)).await.is_err() {
                 return Ok(false);
             }
             next = block.file.next_chunk().await?;
         }
+        let is_sent = self.send_packets(&block.claims.user, sender.finish()).await.is_ok();
         self.last_read = Some(block);
         let timeout = self.state.settings().idle_timeout;
-        Ok(self.send_packets(sender.finish()).await.is_ok()
-            && self.reader.expect(frames::message::<ReadStatus>, timeout).await.is_ok())
+        Ok(is_sent && self.reader.expect(frames::message::<ReadStatus>, timeout).await.is_ok())
     }
 
-    async fn send_packets(&mut self, packets: Vec<(Vec<u8>, Bytes)>) -> Result<()> {
+    async fn send_packets(&mut self, user: &str, packets: Vec<(Vec<u8>, Bytes)>) -> Result<()> {
         for (head, data) in packets {
-            self.state.metrics.read_bytes.inc_by(data.len() as u64);
+            self.state.metrics.record_read(user, data.len());
             self.writer.send((&head[..]).chain(data)).await?;
         }
         Ok(())

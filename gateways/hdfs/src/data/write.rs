@@ -139,7 +139,7 @@ impl DataConnection<'_> {
             };
             waiting.push(packet.header);
             if let Some(offset) = validator.validate(&packet)? {
-                self.state.metrics.written_bytes.inc_by(packet.data.len() as u64);
+                self.state.metrics.record_write(&validator.claims.user, packet.data.len());
                 if let Some(flush) = tail.write(offset, &packet.data, waiting.needs_sync()).await? {
                     waiting.cover_earlier(flush);
                 }

@@ -30,11 +30,12 @@ pub(super) async fn open(call: &Call, query: &WebHdfsQuery) -> Result<Response<B
     let length = query.value("length")?.unwrap_or(u64::MAX).min(size - offset);
     file.limit(offset + length);
     file.seek(offset);
-    let chunks = stream::try_unfold((file, call.state.metrics.read_bytes.clone()), |(mut file, counter)| async move {
-        let chunk = file.next_chunk().await?;
-        counter.inc_by(chunk.as_ref().map_or(0, |chunk| chunk.len() as u64));
-        Ok(chunk.map(|chunk| (chunk, (file, counter))))
-    });
+    let chunks =
+        stream::try_unfold((file, call.state.clone(), call.login.name.clone()), |(mut file, state, user)| async move {
+            let chunk = file.next_chunk().await?;
+            state.metrics.record_read(&user, chunk.as_ref().map_or(0, |chunk| chunk.len()));
+            Ok(chunk.map(|chunk| (chunk, (file, state, user))))
+        });
     let mut response = respond_with_stream("application/octet-stream", chunks);
     response.headers_mut().insert(CONTENT_LENGTH, length.into());
     Ok(response)
@@ -77,7 +78,7 @@ pub(super) async fn upload(call: &Call, query: &WebHdfsQuery, request: Request<I
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|error| ExceptionClass::Io.with(format!("the content did not arrive: {error}")))?;
         let data = frame.into_data().unwrap_or_default();
-        call.state.metrics.written_bytes.inc_by(data.len() as u64);
+        call.state.metrics.record_write(&call.login.name, data.len());
         file.write(data).await.map_err(creation_error)?;
     }
     file.close().await.map_err(creation_error)?;

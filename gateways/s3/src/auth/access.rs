@@ -283,7 +283,7 @@ impl AccessRequest {
             let mut caller = S3Caller { authorized_inode: object, ..Self::signer(access, permit)? };
             // Requests that a policy allows could not write to the directories that the superuser creates in its own name.
             if caller.user.uid != bucket.owner.uid && key.is_some() && access.buckets.compatibility().is_minio() {
-                (caller.user, caller.objects) = (bucket.owner.clone(), bucket.objects.clone());
+                (caller.user, caller.objects) = (bucket.owner.clone(), access.as_owner_of(bucket));
             }
             return Ok(caller);
         }
@@ -311,9 +311,14 @@ impl AccessRequest {
                 PolicyDecision::NoMatch => access.may_list(bucket, &list_actions),
             };
         let user = bucket.owner.clone();
-        let objects = bucket.objects.clone();
+        let objects = access.as_owner_of(bucket);
         let access = Arc::clone(access);
         Ok(S3Caller { user, objects, may_see_missing_keys, authorized_inode: object, access, _permit: permit })
+    }
+
+    /// Returns the object API with the rights of a bucket's owner. The cluster still schedules and counts it for the signer.
+    fn as_owner_of(&self, bucket: &CachedBucket) -> Objects {
+        bucket.objects.requested_by(self.identity.as_ref().map_or(fair_share::ANONYMOUS, |identity| identity.user.uid))
     }
 
     /// Looks up the object whose tags or ACL the decision needs. Returns `None` if it does not exist.

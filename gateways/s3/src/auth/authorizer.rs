@@ -25,6 +25,7 @@ use crate::protocol::request_details::RequestDetails;
 use crate::protocol::sse::request::{SSE_HEADER, encryption_of, is_secret};
 use crate::protocol::utf8_headers::{Utf8Headers, override_fields};
 use crate::protocol::{event_hold, key, tagging, xml};
+use crate::sharing::admission::RequestAdmission;
 
 const EXPECTED_OWNER: &str = "x-amz-expected-bucket-owner";
 
@@ -33,6 +34,7 @@ const EXPECTED_OWNER: &str = "x-amz-expected-bucket-owner";
 pub(crate) struct S3Authorizer {
     pub(crate) identities: Identities,
     pub(crate) buckets: Buckets,
+    pub(crate) admission: Arc<RequestAdmission>,
 }
 
 #[async_trait::async_trait]
@@ -234,6 +236,8 @@ impl S3Authorizer {
             None => None,
         };
         details.lock().requester = identity.as_ref().map(|identity| identity.user.uid);
+        let signer = identity.as_ref().map(|identity| (identity.user.uid, identity.name.as_deref()));
+        self.admission.admit_user(context.extensions_mut(), signer).await?;
         let peer = context.extensions_mut().get::<HttpPeer>().copied();
         let mut facts = facts(context, peer.ok_or_else(|| S3Error::new(S3ErrorCode::InternalError))?);
         facts.user = identity.as_ref().and_then(|identity| identity.name.clone());
@@ -297,6 +301,7 @@ impl S3Authorizer {
                 context.extensions_mut().insert(caller);
             }
         }
-        Ok(())
+        let name = context.s3_path().get_bucket_name().unwrap_or_default().to_owned();
+        self.admission.admit_to_bucket(context.extensions_mut(), &name)
     }
 }

@@ -19,6 +19,7 @@ use crate::protocol::presented_token::SECURITY_TOKEN;
 use crate::protocol::request_details::RequestDetails;
 use crate::protocol::sts::request::WEB_IDENTITY_TOKEN;
 use crate::protocol::{query, sse};
+use crate::sharing::meter::{BodyDirection, MeteredBody, RequestMeter};
 
 /// The query parameters that are never logged, besides customer keys.
 const SECRET_PARAMETERS: [&str; 4] = ["X-Amz-Signature", "Signature", SECURITY_TOKEN, WEB_IDENTITY_TOKEN];
@@ -34,6 +35,7 @@ pub(crate) struct RequestRecorder {
 pub(crate) struct RequestTracker {
     recorder: Arc<RequestRecorder>,
     details: RequestDetails,
+    pub(crate) meter: RequestMeter,
     started: Instant,
     /// The log entry, which is completed on drop.
     entry: AccessLogEntry,
@@ -69,7 +71,8 @@ impl RequestTracker {
         let request_length =
             length.or_else(|| header_text(headers, CONTENT_LENGTH)).and_then(|length| length.parse().ok());
         let method = request.method().clone();
-        Self { recorder, details: RequestDetails::default(), started: Instant::now(), entry, request_length, method }
+        let (details, meter) = Default::default();
+        Self { recorder, details, meter, started: Instant::now(), entry, request_length, method }
     }
 
     pub(crate) fn details(&self) -> RequestDetails {
@@ -93,12 +96,17 @@ impl RequestTracker {
             self.log_denial();
         }
         // The logging of `s3s` is disabled, because it does not distinguish client errors from server errors.
-        if response.status().is_server_error() && response.status() != StatusCode::NOT_IMPLEMENTED {
+        let is_expected =
+            response.status() == StatusCode::NOT_IMPLEMENTED || self.entry.error.as_deref() == Some("SlowDown");
+        if response.status().is_server_error() && !is_expected {
             let request_id = &self.entry.request_id;
             let error = &self.entry.error;
             tracing::warn!(request_id, error, status = self.entry.status, "request failed");
         }
-        response.map(|body| TrackedBody { body, tracker: self })
+        response.map(|body| TrackedBody {
+            body: MeteredBody::new(body, self.meter.clone(), BodyDirection::Sent),
+            tracker: self,
+        })
     }
 
     /// Writes an audit event for a request that was denied.
@@ -136,6 +144,9 @@ impl Drop for RequestTracker {
         let status = if entry.status == 0 { CLIENT_CLOSED } else { entry.status };
         let operation = if summary.operation.is_empty() { "unknown" } else { &summary.operation };
         metrics.record_request(operation, status, elapsed);
+        // Only a bucket that exists has an owner. Other names would let clients invent labels.
+        let bucket = summary.owner.and(summary.bucket.as_deref());
+        metrics.record_usage(&self.meter.finish(status == StatusCode::FORBIDDEN), bucket);
         entry.status = status;
         entry.operation = operation_name(&self.method, &summary.operation, summary.key.is_some());
         entry.requester = summary.requester.map(|uid| uid.to_string());
@@ -169,7 +180,7 @@ const CLIENT_CLOSED: u16 = 499;
 
 /// A response body that counts the bytes sent and owns the tracker of its request.
 pub(crate) struct TrackedBody {
-    body: Body,
+    body: MeteredBody<Body>,
     tracker: RequestTracker,
 }
 

@@ -1,7 +1,7 @@
 //! The Prometheus metrics of the gateway.
 
 use std::fmt;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use http_listener::HttpConnectionMetrics;
 use prometheus_client::encoding::EncodeLabelSet;
@@ -10,6 +10,16 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
+use telemetry::{UsageCounter, UsageMetrics};
+
+use crate::sharing::meter::MeterReading;
+
+const USAGE_COUNTERS: [UsageCounter; 4] = [
+    ("requests", "Requests answered."),
+    ("received_bytes", "Bytes received in request bodies."),
+    ("sent_bytes", "Bytes sent in response bodies."),
+    ("throttled_requests", "Requests refused because of a limit."),
+];
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct S3RequestLabels {
@@ -31,6 +41,9 @@ pub(crate) struct S3Metrics {
     pub(crate) in_flight: Gauge,
     pub(crate) connections: HttpConnectionMetrics,
     pub(crate) unlogged: Counter,
+    throttled: Counter,
+    users: UsageMetrics<String, 4>,
+    buckets: UsageMetrics<String, 4>,
 }
 
 impl fmt::Debug for S3Metrics {
@@ -50,6 +63,9 @@ impl S3Metrics {
             in_flight: Gauge::default(),
             connections: HttpConnectionMetrics::default(),
             unlogged: Counter::default(),
+            throttled: Counter::default(),
+            users: UsageMetrics::new("user", USAGE_COUNTERS),
+            buckets: UsageMetrics::new("bucket", USAGE_COUNTERS),
         };
         let registry = &mut metrics.registry;
         registry.register("requests", "Requests answered", metrics.requests.clone());
@@ -67,7 +83,20 @@ impl S3Metrics {
             "Requests that could not be written to the access log",
             metrics.unlogged.clone(),
         );
+        registry.register("throttled_requests", "Requests refused because of a limit", metrics.throttled.clone());
+        registry.register_collector(Box::new(metrics.users.clone()));
+        registry.register_collector(Box::new(metrics.buckets.clone()));
         metrics
+    }
+
+    /// Counts a request for its user, and for its bucket if that exists.
+    pub(crate) fn record_usage(&self, reading: &MeterReading, bucket: Option<&str>) {
+        let MeterReading { user: Some(user), bytes: [received, sent], is_throttled } = reading else { return };
+        let amounts = [1, *received, *sent, u64::from(*is_throttled)];
+        let now = Instant::now();
+        self.throttled.inc_by(u64::from(*is_throttled));
+        self.users.record(user, amounts, now);
+        bucket.into_iter().for_each(|bucket| self.buckets.record(bucket, amounts, now));
     }
 
     pub(crate) fn record_request(&self, operation: &str, status: u16, elapsed: Duration) {

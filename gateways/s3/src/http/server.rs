@@ -37,6 +37,7 @@ use crate::protocol::raw_document;
 use crate::protocol::sts::request::is_sts;
 use crate::protocol::xml;
 use crate::settings::S3Settings;
+use crate::sharing::meter::{BodyDirection, MeteredBody};
 
 /// The path of the health check. It cannot collide with a bucket, whose name never starts with `-`.
 const HEALTH_PATH: &str = "/-/health";
@@ -71,7 +72,7 @@ impl S3Server {
         certificate: Option<ServerCertificate>,
         stop: CancellationToken,
     ) {
-        let limits = self.settings.limits();
+        let limits = self.settings.http_limits();
         let metrics = self.recorder.metrics.connections.clone();
         let server = Arc::new(self);
         let handler = move |request, peer| {
@@ -119,8 +120,15 @@ impl S3Server {
         match request.uri().path() {
             HEALTH_PATH if is_read => text_response(tracker, "Health", PLAIN_TEXT, "ok\n".to_owned()),
             _ if !self.allows_transport(peer) => respond(self.tls_required_error(peer)),
-            METRICS_PATH if is_read => match self.authorize_metrics(&request, peer).await {
-                Ok(()) => text_response(tracker, "Metrics", MEDIA_TYPE, self.recorder.metrics.text()),
+            METRICS_PATH if is_read && peer.is_trusted(&request, &self.settings.metrics_from) => {
+                text_response(tracker, "Metrics", MEDIA_TYPE, self.recorder.metrics.text())
+            }
+            METRICS_PATH if is_read => match self.authorize_metrics(&request).await {
+                Ok(uid) => {
+                    let text = self.recorder.metrics.text();
+                    let text = if uid == Some(0) { text } else { telemetry::without_usage(&text) };
+                    text_response(tracker, "Metrics", MEDIA_TYPE, text)
+                }
                 Err(error) => respond(error),
             },
             _ if http_listener::size_of_headers(request.headers()) > http_listener::MAX_HEADERS as usize => {
@@ -174,11 +182,11 @@ impl S3Server {
         S3Error::with_message(S3ErrorCode::AccessDenied, message)
     }
 
-    /// Allows access to the metrics from this host, from `metrics_from`, or with an access key. Metrics reveal
+    /// Allows a host outside `metrics_from` to read the metrics with an access key, and returns the key's uid. Metrics reveal
     /// activity, so they are not public by default.
-    async fn authorize_metrics(&self, request: &PacedRequest, peer: HttpPeer) -> S3Result<()> {
-        if self.settings.public_metrics || peer.is_trusted(request, &self.settings.metrics_from) {
-            return Ok(());
+    async fn authorize_metrics(&self, request: &PacedRequest) -> S3Result<Option<u32>> {
+        if self.settings.public_metrics {
+            return Ok(None);
         }
         let Some((id, secret)) = http_listener::basic_credentials(request.headers()) else {
             let message = "Metrics are available only from the gateway's host, from metrics_from, or with an access \
@@ -190,7 +198,7 @@ impl S3Server {
             true if key.identity.is_limited_to_s3() => {
                 Err(S3Error::with_message(S3ErrorCode::AccessDenied, "This key may only send S3 requests."))
             }
-            true => Ok(()),
+            true => Ok(Some(key.identity.user.uid)),
             false => Err(S3Error::new(S3ErrorCode::SignatureDoesNotMatch)),
         }
     }
@@ -222,6 +230,8 @@ impl S3Server {
         let (mut head, body) = request.into_parts();
         head.extensions.insert(peer);
         head.extensions.insert(tracker.details());
+        head.extensions.insert(tracker.meter.clone());
+        let body = MeteredBody::new(body, tracker.meter.clone(), BodyDirection::Received);
         let mut response = match self.call(head, body).await {
             Ok(response) => response,
             Err(error) => {
@@ -241,7 +251,7 @@ impl S3Server {
     async fn call(
         &self,
         mut head: http::request::Parts,
-        body: DrainableBody<PacedBody<Incoming>>,
+        body: MeteredBody<DrainableBody<PacedBody<Incoming>>>,
     ) -> Result<Response<Body>, s3s::HttpError> {
         let query = head.uri.query();
         let is_bucket_in_host = head.extensions.get::<HostBucket>().is_some();

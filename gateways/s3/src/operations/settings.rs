@@ -48,11 +48,17 @@ async fn store_setting(
 pub(crate) async fn put_policy(caller: &S3Caller, buckets: &Buckets, input: PutBucketPolicyInput) -> S3Result<()> {
     let bucket = require_owner(caller, buckets, &input.bucket).await?;
     let (record, policy) = parse_policy(&input.policy, &input.bucket, buckets.superuser()).await?;
-    if bucket.block.is_some_and(|block| block.block_public_policy) && policy.is_public() {
+    check_public(bucket.block, &policy)?;
+    store_setting(caller, buckets, &input.bucket, BucketSetting::Policy, Some(record.encode())).await
+}
+
+/// Fails with `AccessDenied` if a policy is public, and the public access block of its bucket forbids that.
+pub(crate) fn check_public(block: Option<PublicAccessBlock>, policy: &Policy) -> S3Result<()> {
+    if block.is_some_and(|block| block.block_public_policy) && policy.is_public() {
         let message = "the policy is public, which the public access block of the bucket does not allow";
         return Err(S3Error::with_message(S3ErrorCode::AccessDenied, message));
     }
-    store_setting(caller, buckets, &input.bucket, BucketSetting::Policy, Some(record.encode())).await
+    Ok(())
 }
 
 /// Parses a policy and resolves its user names. The parser is synchronous, so it is run again after each lookup.
