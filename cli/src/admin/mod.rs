@@ -36,6 +36,7 @@ mod target;
 mod top;
 mod undelete;
 mod upgrade;
+mod usage;
 mod user;
 mod volume_drain;
 mod wait;
@@ -61,6 +62,8 @@ enum AdminCommand {
     Status(status::StatusArgs),
     /// Show the activity of the cluster continuously
     Top(top::TopArgs),
+    /// Report what each bucket, directory with a quota or user stores, as a table, CSV or JSON
+    Usage(usage::UsageArgs),
     /// Diagnose problems and suggest remedies; exit code 3 if there are any
     Doctor(doctor::DoctorArgs),
     /// Clear the incidents that `doctor` reports: damaged replicas, lost writes or notifications, and restores
@@ -183,6 +186,7 @@ async fn run_without_session(config: Config, command: AdminCommand) -> Result<()
         AdminCommand::Wait(args) => wait::run(config, args).await,
         AdminCommand::Session(args) => sessions::run(config, args).await,
         AdminCommand::Top(args) => top::run(config, args).await,
+        AdminCommand::Usage(args) => usage::run(config, args).await,
         AdminCommand::Report(args) => report::run(config, args).await,
         AdminCommand::Scrub(args) => scrub::run(config, args).await,
         AdminCommand::Fsck(args) => fsck::run(config, args).await,

@@ -1,11 +1,15 @@
 //! `ashlar admin top`: shows the activity of the cluster at regular intervals.
 
+mod users;
+
 use std::time::{Duration, Instant};
 
 use client::health::{Assessment, Facts, Health, leader_first};
 use client::{Admin, Config, DatanodeReport, Job, Liveness, MemberStatus};
 use serde::Serialize;
+use tokio::time::MissedTickBehavior;
 
+use self::users::UsersScreen;
 use super::job;
 use crate::base::exit::CliError;
 use crate::base::output::{Align, CommandOutput, SizeFormat, Table, thousands};
@@ -18,6 +22,9 @@ pub(crate) struct TopArgs {
     /// Stop after this many updates [default: when interrupted]
     #[arg(long, value_name = "N")]
     count: Option<u64>,
+    /// Show the busiest users and their clients
+    #[arg(long)]
+    users: bool,
     /// Print one JSON object per line
     #[arg(long)]
     json: bool,
@@ -27,6 +34,29 @@ pub(crate) struct TopArgs {
 const CLEAR: &str = "\x1b[H\x1b[2J";
 
 pub(crate) async fn run(config: Config, args: TopArgs) -> Result<(), CliError> {
+    if args.users { show_users(&config, &args).await } else { show_cluster(config, &args).await }
+}
+
+async fn show_users(config: &Config, args: &TopArgs) -> Result<(), CliError> {
+    let mut out = CommandOutput::stdout();
+    let admin = Admin::unconnected(config);
+    let mut ticks = tokio::time::interval(args.every.max(Duration::from_millis(1)));
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    for _ in 0..args.count.unwrap_or(u64::MAX) {
+        ticks.tick().await;
+        let screen = UsersScreen::new(admin.user_activity().await?);
+        if args.json {
+            out.json(&screen)?;
+        } else {
+            out.raw(if out.is_terminal() { CLEAR } else { "" })?;
+            screen.print(&mut out)?;
+        }
+        out.flush()?;
+    }
+    Ok(())
+}
+
+async fn show_cluster(config: Config, args: &TopArgs) -> Result<(), CliError> {
     let mut out = CommandOutput::stdout();
     let mut previous_sample: Option<CounterSample> = None;
     let mut samples = 0;

@@ -3,6 +3,7 @@
 pub(crate) mod accounts;
 pub(crate) mod bandwidth;
 pub(crate) mod confirm;
+pub(crate) mod csv;
 pub(crate) mod exit;
 pub(crate) mod failures;
 pub(crate) mod logging;
