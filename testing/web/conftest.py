@@ -47,7 +47,7 @@ def cluster(tmp_path_factory):
         os.environ["ASHLAR_CONFIG"] = str(started.client_config)
         started.configure({"datanode": {"rack": "/r1"}}, "dn1", "dn2", "dn3")
         started.start()
-        started.start_s3()
+        os.environ["AWS_ENDPOINT_URL"] = started.start_s3()
         add_rack(started)
         store_samples(started)
         yield started

@@ -5,6 +5,7 @@ import os
 import re
 import subprocess
 
+from harness.commands import TOOLS
 from harness.wait import wait_until
 
 
@@ -29,6 +30,9 @@ PAGES = {
     "status": "/", "datanodes": "/datanodes", "namenodes": "/namenodes", "jobs": "/jobs", "files": "/files/photos/2026",
     "file": "/files/photos/2026/arch.raw", "names": "/files/names", "trash": "/trash", "audit": "/audit",
     "clients": "/clients", "directory": "/files/projects/site",
+}
+ACCOUNT_PAGES = {
+    "users": "/users", "user": "/users/ann", "groups": "/groups", "keys": "/keys", "buckets": "/buckets", "bucket": "/buckets/reports", "usage": "/usage",
 }
 # Finds elements whose content overflows horizontally.
 TOO_WIDE = """
@@ -114,6 +118,58 @@ def test_every_page_fits_without_browser_errors(browser):
     for name, path in PAGES.items():
         tour(browser, name, path)
     assert not browser.complaints(), "no page makes the browser complain"
+
+
+def aws(key, *arguments, **options):
+    variables = {"AWS_ACCESS_KEY_ID": key[0], "AWS_SECRET_ACCESS_KEY": key[1], "AWS_DEFAULT_REGION": "us-east-1"}
+    return subprocess.run([TOOLS / "s3-clients/bin/aws", *arguments], env=os.environ | variables, check=False, capture_output=True, text=True, **options)
+
+
+def submit(browser, form, button="button", **fields):
+    """Fills in a form, and waits for the next page."""
+    before = browser.script("return performance.timeOrigin")
+    for name, value in fields.items():
+        browser.script(f"document.querySelector('{form} [name={name}]').value = ''")
+        browser.type(f"{form} [name={name}]", value)
+    browser.click(f"{form} {button}")
+    wait_until("the form is answered", lambda: browser.script("return document.readyState == 'complete' && performance.timeOrigin") not in (before, False))
+
+
+def test_new_user_key_and_bucket_work_with_the_aws_cli(browser):
+    browser.open("/groups")
+    submit(browser, "#new-group", name="analysts")
+    browser.open("/users")
+    submit(browser, "#new-user", name="<b>ann")
+    assert browser.text("[role=alert]") and browser.script("return document.querySelector('#new-user [name=name]').value") == "<b>ann"
+    submit(browser, "#new-user", name="ann")
+    submit(browser, "#rights", groups="analysts")
+    assert re.search(r"analysts\s+\d+\s+ann", browser.read("/groups", "#groups")), "the group has its member"
+    browser.open("/keys")
+    submit(browser, "#new-key", user="ann", lifetime="90d")
+    key = browser.text("#access-key"), browser.text("#secret-key")
+    browser.shoot("new-key-light")
+    assert key[0] in browser.read("/keys") and key[1] not in browser.text(), "the secret is shown once"
+    browser.open("/buckets")
+    submit(browser, "#new-bucket", name="reports", owner="ann")
+    submit(browser, "#quota", space="1MiB")
+    submit(browser, "#versioning")
+
+    assert aws(key, "s3", "cp", "-", "s3://reports/today", input="x" * 330_000).returncode == 0
+    assert "Enabled" in aws(key, "s3api", "get-bucket-versioning", "--bucket=reports").stdout
+    assert "Quota" in aws(key, "s3", "cp", "-", "s3://reports/too-much", input="x" * 100_000).stderr
+    public_read = ["--no-sign-request", "s3", "cp", "s3://reports/today", "-"]
+    statement = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::reports/*"}
+    submit(browser, "#policy", policy=json.dumps({"Version": "2012-10-17", "Statement": [statement]}, indent=2))
+    wait_until("the policy applies", lambda: aws(key, *public_read).stdout == "x" * 330_000)
+    assert re.search(r"reports\s+ann.*94 ?%", browser.read("/usage", "#directories")), "the bucket is nearly full"
+    assert browser.read("/", "#charts") and browser.script("return document.querySelectorAll('#charts svg').length") == 3
+
+    for name, path in ACCOUNT_PAGES.items():
+        tour(browser, name, path)
+    browser.open("/keys?search=ann")
+    browser.click("#keys summary")
+    submit(browser, "#keys", "button[value=revoke]")
+    wait_until("the key is refused", lambda: "InvalidAccessKeyId" in aws(key, "s3", "ls").stderr)
 
 
 def test_job_is_cancelled_after_a_question(browser):
@@ -256,6 +312,10 @@ def test_ordinary_user_sees_only_permitted_pages(cluster, browser):
     browser.shoot("denied-light")
     assert "requires uid 0" in browser.read("/clients") and "Clients" not in browser.text("nav"), "others cannot see clients"
     assert "WIDE" in browser.read("/files/projects/site", "#class"), "others see the class of a readable directory"
+    assert "reports" not in browser.read("/usage") + browser.read("/buckets"), "others see no foreign bucket"
+    browser.open("/keys")
+    submit(browser, "#new-key")
+    assert aws((browser.text("#access-key"), browser.text("#secret-key")), "s3", "ls").returncode == 0, "and create their own keys"
 
 
 def test_pages_explain_the_lost_rack(cluster, browser):

@@ -60,15 +60,17 @@ impl Probes {
         Self { registry, refresh, probe, verdicts, reasons, site }
     }
 
-    /// Checks that the caller may read metrics. The error is the response to send.
-    async fn authorize(&self, origin: RequestOrigin, request: Request) -> Result<(), Response> {
+    /// Checks that the caller may read metrics, and returns whether that includes the usage of users. The error is the response to send.
+    async fn authorize(&self, origin: RequestOrigin, request: Request) -> Result<bool, Response> {
         if origin.trusted {
-            return Ok(());
+            return Ok(true);
         }
         let (mut parts, _) = request.into_parts();
         let has_credentials = parts.headers.contains_key(AUTHORIZATION) || parts.headers.contains_key(COOKIE);
         match &self.site {
-            Some(site) if has_credentials => ApiCaller::from_request_parts(&mut parts, site).await.map(drop),
+            Some(site) if has_credentials => {
+                ApiCaller::from_request_parts(&mut parts, site).await.map(|caller| caller.is_superuser())
+            }
             Some(_) => {
                 let text = "metrics are available only from this machine, from `metrics_from` in [http], or with an \
                     access key: curl -u KEY:SECRET";
@@ -99,10 +101,12 @@ pub(crate) async fn metrics(
     Extension(origin): Extension<RequestOrigin>,
     request: Request,
 ) -> Response {
-    if let Err(rejection) = probes.authorize(origin, request).await {
-        return rejection;
-    }
-    ([(CONTENT_TYPE, telemetry::MEDIA_TYPE), (CACHE_CONTROL, "no-store")], probes.text().await).into_response()
+    let text = match probes.authorize(origin, request).await {
+        Ok(true) => probes.text().await,
+        Ok(false) => telemetry::without_usage(&probes.text().await),
+        Err(rejection) => return rejection,
+    };
+    ([(CONTENT_TYPE, telemetry::MEDIA_TYPE), (CACHE_CONTROL, "no-store")], text).into_response()
 }
 
 /// Serves `/healthz`. The state is public, because monitors and load balancers have no credentials. The reasons are

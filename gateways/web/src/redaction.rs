@@ -2,8 +2,9 @@
 
 use client::health::{Assessment, Cause, DetailedOverview, Health};
 
-/// The causes whose findings name files, directories or buckets.
-const CAUSES_WITH_PATHS: [Cause; 13] = [
+/// The causes whose findings name files, directories or buckets, or the usage of a user.
+const CAUSES_WITH_PATHS: [Cause; 14] = [
+    Cause::BusyUser,
     Cause::UnfinishedImport,
     Cause::InterruptedRestore,
     Cause::ExpiringTrash,

@@ -6,6 +6,7 @@
 //! /namenodes   the Raft group      /trash           restore and empty
 //! /jobs        jobs and tasks      /sign-in         with an access key; at a provider: /sign-in/PROVIDER
 //! /clients     gateways, mirrors and sessions
+//! /users       and /users/NAME     /groups, /keys   /buckets and /buckets/NAME, /usage
 //! /audit       recent operations   /api/v1/         status, datanodes, namenodes, jobs, files/PATH, audit
 //! ```
 //!
@@ -20,10 +21,16 @@
 //! 6. A session has the current rights of its key or user. While no namenode can confirm them, it can only view the
 //!    state of the cluster.
 //! 7. A sign-in at a provider succeeds only in the browser that started it.
+//! 8. A new access key has no more rights than the credential of its session, and does not outlive a key that has signed in.
+//! 9. Only a superuser sees the usage, the buckets and the keys of other users.
 
+mod accounts;
 mod api;
 mod attempts;
 mod audit;
+mod bucket;
+mod buckets;
+mod charts;
 mod clients;
 mod coding;
 mod cookie;
@@ -38,7 +45,10 @@ mod files;
 mod findings;
 mod form_state;
 mod forms;
+mod groups;
 mod jobs;
+mod keys;
+mod listing;
 mod namenodes;
 mod overview;
 mod owners;
@@ -55,6 +65,9 @@ mod tasks;
 mod tests;
 mod transfer;
 mod trash;
+mod usage;
+mod user;
+mod users;
 mod versions;
 
 use std::net::IpAddr;
@@ -84,6 +97,8 @@ use session::SessionStore;
 
 /// The maximum size of a form in bytes. Uploads are exempt.
 const MAX_FORM_BYTES: usize = 16 << 10;
+/// The same for forms with a policy, whose 20 KiB triple in their encoding.
+const MAX_POLICY_FORM_BYTES: usize = 128 << 10;
 /// The time for which a page waits for a leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The content security policy: only this server's scripts and styles, and no embedding in frames.
@@ -167,6 +182,13 @@ fn routes() -> Vec<(&'static str, MethodRouter<Arc<Site>>)> {
         ("/jobs", get(jobs::page).post(jobs::control)),
         ("/clients", get(clients::page)),
         ("/audit", get(audit::page)),
+        ("/users", get(users::page).post(users::add)),
+        ("/users/{name}", get(user::page).post(user::change)),
+        ("/groups", get(groups::page).post(groups::change)),
+        ("/keys", get(keys::page).post(keys::change).layer(DefaultBodyLimit::max(MAX_POLICY_FORM_BYTES))),
+        ("/buckets", get(buckets::page).post(buckets::create)),
+        ("/buckets/{name}", get(bucket::page).post(bucket::change).layer(DefaultBodyLimit::max(MAX_POLICY_FORM_BYTES))),
+        ("/usage", get(usage::page)),
         ("/trash", get(trash::page).post(trash::control)),
         ("/files", get(files::root)),
         ("/files/", get(files::root)),

@@ -28,6 +28,12 @@ pub(crate) struct ApiCaller {
     session: WebSession,
 }
 
+impl ApiCaller {
+    pub(crate) fn is_superuser(&self) -> bool {
+        self.session.superuser && self.session.check_confirmed().is_ok()
+    }
+}
+
 impl FromRequestParts<Arc<Site>> for ApiCaller {
     type Rejection = Response;
 

@@ -16,6 +16,11 @@ impl PageError {
         Self { status, message: message.into() }
     }
 
+    /// Returns the error for a field of a form whose value is invalid.
+    pub(super) fn invalid(field: &str, problem: impl std::fmt::Display) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, format!("{field}: {problem}"))
+    }
+
     pub(super) fn stopping() -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "this namenode is stopping")
     }

@@ -6,10 +6,12 @@ use std::time::Duration;
 use askama::Template;
 use axum::extract::State;
 use axum::response::Response;
+use client::Admin;
 use client::health::{DetailedOverview, HealthFinding, Occupancy, Severity};
 use types::{count, thousands};
 
 use super::Site;
+use super::charts::{LoadChart, load_charts};
 use super::coding::{CodingCard, MediaCard};
 use super::failure::PageError;
 use super::findings::{FindingCard, visible_overview};
@@ -36,6 +38,8 @@ struct OverviewPage {
     sessions: String,
     margin: Option<String>,
     members: Vec<NamenodeRow>,
+    /// `None` if no namenode reports its history.
+    charts: Option<[LoadChart; 3]>,
     space: Option<SpaceCard>,
     blocks: Option<RedundancyCard>,
     coding: Option<CodingCard>,
@@ -108,6 +112,8 @@ pub(super) async fn page(State(site): State<Arc<Site>>, session: WebSession) -> 
     let DetailedOverview {
         overview, occupancy, writable, writable_coded, margin, erasure_coding, media, findings, ..
     } = visible_overview(&assessment, &session);
+    // A namenode that hangs must not delay the page a second time.
+    let history = Admin::unconnected(&assessment.responding(&site.config)).load_history().await;
     let members = overview.members.iter().map(|member| NamenodeRow {
         name: member.node.map_or_else(|| "?".to_owned(), |node| format!("nn{node}")),
         address: member.address.clone(),
@@ -179,6 +185,7 @@ pub(super) async fn page(State(site): State<Arc<Site>>, session: WebSession) -> 
         writable_coded: writable_coded.map(size),
         nodes,
         content,
+        charts: history.ok().as_deref().map(load_charts),
         space,
         blocks,
         coding: erasure_coding.as_ref().and_then(CodingCard::new),

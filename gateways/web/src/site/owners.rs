@@ -22,6 +22,11 @@ impl OwnerNames {
         })
     }
 
+    /// Returns the name of a user, or else its uid.
+    pub(super) fn user(&self, uid: u32) -> String {
+        self.users.get(&uid).cloned().unwrap_or_else(|| format!("uid {uid}"))
+    }
+
     /// Formats an owner and a group, with the names that are known.
     pub(super) fn format(&self, uid: u32, gid: u32) -> String {
         match (self.users.get(&uid), self.groups.get(&gid)) {
