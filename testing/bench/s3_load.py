@@ -54,6 +54,8 @@ class Connection:
             await writer.drain()
         head = (await reader.readuntil(b"\r\n\r\n")).lower()
         await reader.readexactly(int(head.partition(b"content-length:")[2].partition(b"\r")[0] or 0))
+        if b"connection: close" in head:
+            self.close()
         return int(head.split()[1])
 
     def close(self) -> None:

@@ -17,6 +17,7 @@ mod report;
 mod s3;
 mod small;
 mod start;
+mod steady;
 mod testbed;
 mod user;
 mod write;
@@ -32,6 +33,7 @@ use repair::RepairArgs;
 use report::BenchReporter;
 use s3::S3Args;
 use small::SmallArgs;
+use steady::SteadyArgs;
 use testbed::{ScratchDirArgs, Testbed};
 use write::WriteArgs;
 
@@ -59,6 +61,8 @@ enum Benchmark {
     Repair(RepairArgs),
     /// Measure writes and reads of many small files
     Small(SmallArgs),
+    /// Measure a constant load, for example of one user beside that of another
+    Steady(SteadyArgs),
     /// Measure writes of large files with three replicas
     Write(WriteArgs),
 }
@@ -110,6 +114,10 @@ pub(crate) async fn run(args: BenchArgs, configured: Option<client::Config>, jso
         }
         Benchmark::Small(args) => {
             let testbed = Testbed::start(configured, SmallArgs::CLUSTER_SIZE, &args.scratch, &reporter).await?;
+            testbed.run_and_clean_up(async |testbed| args.measure(testbed, &mut reporter).await).await
+        }
+        Benchmark::Steady(args) => {
+            let testbed = Testbed::start(configured, SteadyArgs::CLUSTER_SIZE, &args.scratch, &reporter).await?;
             testbed.run_and_clean_up(async |testbed| args.measure(testbed, &mut reporter).await).await
         }
         Benchmark::Write(args) => {

@@ -21,6 +21,14 @@ const METRIC_SOURCES: [(&str, &[&str]); 5] = [
     ("ashlar_hdfs", &["gateways/hdfs/src", "libs/http-listener/src"]),
 ];
 
+/// The prefix, the file, the table and the labels of each group of usage metrics.
+const USAGE_SOURCES: [(&str, &str, &str, &[&str]); 4] = [
+    ("ashlar_namenode", "namenode/src/usage.rs", "const COUNTERS", &["user", "bucket"]),
+    ("ashlar_namenode", "namenode/src/metrics/stored.rs", "const GAUGES", &["bucket", "directory"]),
+    ("ashlar_s3", "gateways/s3/src/http/metrics.rs", "const USAGE_COUNTERS", &["user", "bucket"]),
+    ("ashlar_hdfs", "gateways/hdfs/src/metrics.rs", "const USAGE_COUNTERS", &["user"]),
+];
+
 fn repository_path(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
 }
@@ -126,6 +134,12 @@ fn registered_metrics() -> Result<Names> {
             }
         }
     }
+    // The names of the usage metrics are joined from a label and a row of a table.
+    for (prefix, path, table, labels) in USAGE_SOURCES {
+        let source = read(path)?;
+        let rows = text_between(&source, table, "\n];")?.split("\n    (\"").skip(1).map(|row| text_before(row, "\""));
+        metrics.extend(rows.flat_map(|name| labels.iter().map(move |label| format!("{prefix}_usage_{label}_{name}"))));
+    }
     // The names of the health metrics are formatted with their subject.
     for (_, code) in sources("gateways/web/src")? {
         for template in code.split("format!(\"ashlar_{").skip(1) {
@@ -177,6 +191,8 @@ fn runbook_has_a_section_for_every_cause() -> Result<()> {
         "stuck journal",
         "lost flush",
         "full quota",
+        "nearly full quota",
+        "slow requests",
         "expired cursor",
         "stripes in maintenance",
         "crowded stripes",

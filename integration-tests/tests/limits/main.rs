@@ -4,6 +4,7 @@ mod blocks;
 mod bursts;
 mod every_operation;
 mod extents;
+mod floods;
 mod large_directory;
 mod large_states;
 mod listings;

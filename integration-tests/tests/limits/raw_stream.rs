@@ -20,6 +20,8 @@ pub(crate) struct RawStream {
     sequence: u64,
     /// The number of batches without replies that have arrived.
     pub(crate) empty_batches: usize,
+    /// The positions of the operations of the last call, in the order of their replies.
+    pub(crate) reply_order: Vec<usize>,
 }
 
 impl RawStream {
@@ -29,7 +31,7 @@ impl RawStream {
         let hello = v1::Hello { protocol: proto::PROTOCOL, principal, level, ..Default::default() };
         batches.unbounded_send(v1::OpBatch { hello: Some(hello), ops: Vec::new() })?;
         let replies = MetadataClient::connect(format!("http://{address}")).await?.stream(requests).await?.into_inner();
-        let mut stream = Self { batches, replies, sequence: 0, empty_batches: 0 };
+        let mut stream = Self { batches, replies, sequence: 0, empty_batches: 0, reply_order: Vec::new() };
         let open = v1::Op { kind: Some(v1::op::Kind::OpenSession(Default::default())), ..Default::default() };
         let codes = stream.call(vec![open]).await?;
         ensure!(codes == [None], "cannot open a session: {codes:?}");
@@ -38,7 +40,8 @@ impl RawStream {
 
     /// Sends all operations at once, and returns their error codes in the same order.
     pub(crate) async fn call(&mut self, ops: Vec<v1::Op>) -> Result<Vec<Option<Code>>> {
-        let count = ops.len();
+        let (count, first_tag) = (ops.len(), self.sequence + 1);
+        self.reply_order.clear();
         for op in ops {
             self.sequence += 1;
             let ops = vec![v1::Op { tag: self.sequence, sequence: self.sequence, ..op }];
@@ -56,6 +59,7 @@ impl RawStream {
                     _ => None,
                 };
                 codes.insert(reply.tag, code);
+                self.reply_order.push((reply.tag - first_tag) as usize);
             }
         }
         Ok(codes.into_values().collect())
