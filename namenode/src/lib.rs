@@ -30,6 +30,7 @@ mod metrics;
 mod probe;
 mod queries;
 mod queue;
+mod quota_directories;
 mod readers;
 mod rpc;
 mod salt;

@@ -27,6 +27,7 @@ use crate::member::progress::RaftProgress;
 use crate::member::quarantine::Quarantine;
 use crate::member::roster::{LocalMember, Roster};
 use crate::metrics::NamenodeMetrics;
+use crate::quota_directories::QuotaDirectories;
 use crate::readers::{QueryExecutor, ReaderPool};
 use crate::rpc::parts::{ConnectedClients, MemberContext, ReplicatedState, ServiceLifetime};
 use crate::rpc::{self, AccessControl, ServiceContext, SignOnState};
@@ -34,7 +35,6 @@ use crate::state::raft::{
     self, Inbox, MemberDirectory, Outbox, RaftMemberConfig, RaftThreads, SnapshotExports, StallTimeouts,
 };
 use crate::state::store::StateStore;
-use crate::usage::QuotaDirectories;
 use crate::{NamenodeConfig, NamenodeStartError, StoreError};
 
 /// The minimum number of entries that one truncation removes from the log.

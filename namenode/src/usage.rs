@@ -2,7 +2,6 @@
 
 mod content;
 mod history;
-mod quotas;
 mod recent;
 mod request;
 
@@ -18,7 +17,6 @@ use types::SessionId;
 pub(crate) use self::content::written_bytes;
 use self::history::LatencyCounts;
 pub(crate) use self::history::{INTERVAL, LoadHistory};
-pub(crate) use self::quotas::QuotaDirectories;
 use self::recent::RecentRequests;
 pub(crate) use self::recent::RecentUser;
 use self::request::RequestSums;

@@ -22,8 +22,8 @@ use crate::member::quarantine::Quarantine;
 use crate::member::roster::Roster;
 use crate::metrics::NamenodeMetrics;
 use crate::queue::Sender;
+use crate::quota_directories::QuotaDirectories;
 use crate::state::raft::{Group, StateObserver};
-use crate::usage::QuotaDirectories;
 
 #[derive(Debug)]
 pub(crate) struct ApplyObserver {

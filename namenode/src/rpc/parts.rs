@@ -24,12 +24,12 @@ use crate::member::progress::RaftProgress;
 use crate::member::quarantine::Quarantine;
 use crate::member::roster::Roster;
 use crate::queue::Sender;
+use crate::quota_directories::QuotaDirectories;
 use crate::readers::{QueryExecutor, ReaderJob};
 use crate::rpc::access::AccessControl;
 use crate::settings::NamenodeConfig;
 use crate::state::raft::{RaftHandle, SnapshotExports};
 use crate::state::store::StateStore;
-use crate::usage::QuotaDirectories;
 
 /// This namenode as a member of its Raft group.
 #[derive(Debug)]
