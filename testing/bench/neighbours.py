@@ -102,7 +102,7 @@ def removal_flood(cluster: SharedCluster, users: int) -> Iterator[None]:
     for uid in heavy_users(users):
         output_of(cluster.start_as(uid, "bench", "meta", f"--populate={REMOVED_FILES // users}", "--outstanding=1024"))
         cluster.run("fs", "mv", "/populated", f"/tree-{uid}")
-    for process in [cluster.start_as(uid, "fs", "rm", "-r", "--skip-trash", f"/tree-{uid}") for uid in heavy_users(users)]:
+    for process in [cluster.start_as(uid, "fs", "rm", "-r", "--skip-trash", "--yes", f"/tree-{uid}") for uid in heavy_users(users)]:
         output_of(process)
     yield
 
