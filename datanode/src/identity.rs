@@ -16,7 +16,7 @@ use types::{ClusterId, NodeId, StorageId};
 use crate::disk_error::DiskErrorKind;
 use crate::replica::{FINAL, WRITING};
 
-const VOLUME_FILE: &str = "volume.toml";
+pub(crate) const VOLUME_FILE: &str = "volume.toml";
 const NODE_FILE: &str = "node.toml";
 const USAGE_FILE: &str = "usage.toml";
 const NAMENODES_FILE: &str = "namenodes.toml";

@@ -1,4 +1,4 @@
-//! The replicas on one volume. Everything here blocks, and runs on the threads of the volume's disk.
+//! The replicas on one volume. Everything but `page_cache` blocks, and runs on the threads of the volume's disk.
 //!
 //! Invariants, cited by tests:
 //! 1. There is one writer of a block on a volume: the one whose generation is the highest seen. An older one is refused
@@ -20,8 +20,10 @@ mod durability;
 mod error;
 mod inventory;
 mod journal;
+mod page_cache;
 mod prefix;
 mod read;
+mod read_mode;
 mod records;
 mod recovery;
 mod replacement;
@@ -41,6 +43,7 @@ mod zeros_ahead;
 pub(crate) use error::StoreError;
 pub(crate) use inventory::BucketCount;
 pub(crate) use read::ReadableReplica;
+pub(crate) use read_mode::ReadMode;
 pub(crate) use scrub::{ScrubCursor, ScrubRecord};
 pub(crate) use scrubbing::ScrubPassProgress;
 pub(crate) use takeover::TakeoverOffer;

@@ -10,6 +10,7 @@ use types::{BlockId, BlockOffset, GenStamp};
 
 use super::StoreError;
 use super::error::{io_context, read_with_retry};
+use super::read_mode::ReadMode;
 use super::volume::Volume;
 use super::writing::IncompleteReplica;
 use crate::replica::{ReplicaFileState, ReplicaLayout, final_path, writing_path};
@@ -42,9 +43,26 @@ impl ReadableReplica {
     /// Appends the checksums of a range to `checksums`. The range must start at a chunk boundary, and end at one or at
     /// the end of the extent.
     pub(crate) fn read_checksums(&self, offset: u64, length: u64, checksums: &mut Vec<u8>) -> io::Result<()> {
+        self.read_checksums_in(ReadMode::Blocking, offset, length, checksums)
+    }
+
+    /// Replaces `checksums` and fills `data`, for a range that is aligned as for [`Self::read_checksums`].
+    pub(crate) fn read_into(
+        &self,
+        mode: ReadMode,
+        offset: u64,
+        checksums: &mut Vec<u8>,
+        data: &mut [u8],
+    ) -> io::Result<()> {
+        checksums.clear();
+        self.read_checksums_in(mode, offset, data.len() as u64, checksums)?;
+        mode.read_exact_at(&self.file, data, self.data(offset))
+    }
+
+    fn read_checksums_in(&self, mode: ReadMode, offset: u64, length: u64, checksums: &mut Vec<u8>) -> io::Result<()> {
         let start = checksums.len();
         checksums.resize(start + 4 * chunks_in(length) as usize, 0);
-        self.file.read_exact_at(&mut checksums[start..], self.layout.checksum_offset(offset))?;
+        mode.read_exact_at(&self.file, &mut checksums[start..], self.layout.checksum_offset(offset))?;
         // The stored checksum of the last chunk may cover bytes that are not acknowledged yet.
         if let Some(checksum) = self.extent.partial.filter(|_| length > 0 && offset + length == self.extent.length) {
             let last = checksums.len() - 4;
@@ -58,8 +76,7 @@ impl ReadableReplica {
     pub(crate) fn piece(&self, offset: BlockOffset, length: u64) -> Result<ReadPiece, StoreError> {
         let mut checksums = Vec::new();
         let mut data = vec![0; length as usize];
-        self.read_checksums(offset.get(), length, &mut checksums)
-            .and_then(|()| self.file.read_exact_at(&mut data, self.data(offset.get())))
+        self.read_into(ReadMode::Blocking, offset.get(), &mut checksums, &mut data)
             .map_err(io_context("reading a replica"))?;
         Ok(ReadPiece { offset, words: checksums.into(), data: data.into() })
     }
@@ -107,7 +124,17 @@ impl Volume {
             }
             Err(error) => return Err(io_context("opening a replica")(error)),
         };
-        let header = self.read_header(&file, block)?;
+        self.check_final(file, (block, generation), ReadMode::Blocking)
+    }
+
+    /// Checks the header and the size of the file of a complete replica.
+    pub(super) fn check_final(
+        &self,
+        file: File,
+        (block, generation): (BlockId, GenStamp),
+        mode: ReadMode,
+    ) -> Result<ReadableReplica, StoreError> {
+        let header = self.read_header_in(mode, &file, block)?;
         let ReplicaFileState::Final { length } = header.state else {
             return Err(StoreError::Damaged { reason: "the header marks it as being written".to_owned() });
         };

@@ -11,6 +11,7 @@ use types::{BlockId, ByteSize, GenStamp};
 
 use super::StoreError;
 use super::error::io_context;
+use super::read_mode::ReadMode;
 use super::volume::Volume;
 use crate::replica::{ReplicaHeader, ReplicaLayout, SyncMarks, writing_path};
 use crate::store::read::read_checksum;
@@ -67,8 +68,17 @@ impl Volume {
 
     /// Reads and checks the header of an open file.
     pub(super) fn read_header(&self, file: &File, block: BlockId) -> Result<ReplicaHeader, StoreError> {
+        self.read_header_in(ReadMode::Blocking, file, block)
+    }
+
+    pub(super) fn read_header_in(
+        &self,
+        mode: ReadMode,
+        file: &File,
+        block: BlockId,
+    ) -> Result<ReplicaHeader, StoreError> {
         let mut bytes = [0; ReplicaHeader::READ];
-        file.read_exact_at(&mut bytes, 0).map_err(|error| match error.kind() {
+        mode.read_exact_at(file, &mut bytes, 0).map_err(|error| match error.kind() {
             std::io::ErrorKind::UnexpectedEof => StoreError::Damaged { reason: "the header is truncated".to_owned() },
             _ => io_context("reading the header")(error),
         })?;

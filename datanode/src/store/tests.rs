@@ -17,6 +17,7 @@ mod containers;
 mod direct;
 mod directories;
 mod inventory;
+mod page_cache;
 mod prefix;
 mod replacement;
 mod scrub;

@@ -20,6 +20,7 @@ use super::deleted::RecentDeletions;
 use super::directories::{DirectorySyncer, Fsync, SyncDirectory};
 use super::error::{io_context, is_disk_failure};
 use super::inventory::VolumeInventory;
+use super::read_mode::supports_cached_reads;
 use super::scrubbing::{ScrubState, VolumeScrubProgress, load_record};
 use super::write_check::WriteCheck;
 use super::writing::BlockSlot;
@@ -57,6 +58,7 @@ pub(crate) struct Volume {
     keeps_work_reserve: AtomicBool,
     /// Whether the settings and the file system allow direct writes.
     pub(super) direct_allowed: AtomicBool,
+    pub(super) supports_cached_reads: bool,
     /// An id that is equal for volumes on the same file system, or 0 if it is unknown.
     pub(crate) disk_id: u64,
 }
@@ -141,6 +143,7 @@ impl Volume {
             zeros_allowed: AtomicBool::new(false),
             keeps_work_reserve: AtomicBool::new(true),
             direct_allowed: AtomicBool::new(false),
+            supports_cached_reads: supports_cached_reads(root),
             disk_id: disk_id(root).unwrap_or(0),
         })
     }

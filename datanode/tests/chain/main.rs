@@ -13,9 +13,11 @@ mod sync_threads;
 mod tokens;
 
 use std::fs::File;
+use std::num::NonZero;
 use std::os::unix::fs::FileExt;
 
 use proto::v1;
+use rustix::fs::{Advice, fadvise};
 use tokio::io::AsyncWriteExt;
 use transfer::machine::{WriterInput as Input, WriterOutput as Output};
 use transfer::{Control, DurabilityLevel, Failed, Frame, ReadError, Setup, frame};
@@ -66,6 +68,29 @@ async fn write_and_read_at_every_level(namenode: &FakeNamenode) {
             let short_error = ReadError::Short { wanted: end + 1, total: end };
             assert_eq!(read(node, block(number), 1, 0, end + 1).await, Err(short_error));
             assert_eq!(node.complete_replicas().len(), number as usize);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reads_do_not_depend_on_what_is_cached() {
+    const SIZE: u64 = 2 << 20;
+    let content = content(SIZE as usize + 777);
+    for namenode in [FakeNamenode::start().await, FakeNamenode::start_with_keys().await] {
+        let node = TestDatanode::start(&namenode).await;
+        write(block(1), DurabilityLevel::Close, vec![node.hop()], &content).await;
+        let path = &node.complete_replicas()[0];
+        let file = File::open(path).expect("opens");
+        let mut connection = TestConnection::connect_to_hop(&node.hop()).await.expect("connects");
+        // Nothing is evicted, then the header, the checksums, the middle of the data and its end.
+        for (start, length) in [(0, 1), (0, 4096), (4096, 4096), (SIZE / 2, SIZE / 4), (SIZE, SIZE)] {
+            for range in [0..0, 5..6, SIZE / 2 - 70_000..SIZE / 2 + 50_000, SIZE..SIZE + 777, 1..SIZE + 777] {
+                std::fs::read(path).expect("reads");
+                fadvise(&file, start, NonZero::new(length), Advice::DontNeed).expect("evicts");
+                let bytes = read_on(&mut connection, &node, block(1), 1, range.start, range.end - range.start).await;
+                let expected = &content[range.start as usize..range.end as usize];
+                assert!(bytes.expect("reads") == expected, "{range:?} without {length} bytes at {start}");
+            }
         }
     }
 }
