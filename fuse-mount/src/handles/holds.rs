@@ -14,7 +14,7 @@ use std::mem;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use client::{Client, HandleOptions};
+use client::{Attributes, Client, HandleOptions};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all};
 use nonpoison::{Mutex, MutexGuard};
@@ -197,12 +197,13 @@ impl HoldRegistry {
     }
 
     /// Holds a file for writing, and waits for its registration. `client` must have the rights of `actor`.
+    /// Also returns the current attributes of the file, if that took a request.
     pub(crate) async fn open_writer(
         self: &Arc<Self>,
         client: &Client,
         inode: InodeId,
         actor: &Actor,
-    ) -> Result<FileHold, client::Error> {
+    ) -> Result<(FileHold, Option<Attributes>), client::Error> {
         let is_registered = {
             let mut state = self.lock();
             let held = state.add_reference(inode, HoldAccess::Write);
@@ -211,7 +212,7 @@ impl HoldRegistry {
         };
         let hold = self.hold(inode, HoldAccess::Write);
         if is_registered {
-            return Ok(hold);
+            return Ok((hold, None));
         }
         let (sender, result) = oneshot::channel();
         let holds = self.clone();
@@ -219,7 +220,7 @@ impl HoldRegistry {
         let actor = actor.clone();
         // If `open` is interrupted, the handle must still be recorded, or nothing would close it.
         spawn_eagerly(async move { drop(sender.send(holds.register_writer(&client, inode, &actor).await)) });
-        result.await.expect("the task runs as long as the runtime").map(|()| hold)
+        result.await.expect("the task runs as long as the runtime").map(|attributes| (hold, Some(attributes)))
     }
 
     /// Records a new cluster handle. If the file already has one, the redundant handle is released.
@@ -336,7 +337,7 @@ impl HoldRegistry {
         }
     }
 
-    /// Releases idle writers, and files that were closed some time ago or have changed since.
+    /// Makes idle writers readers, and releases the files that were closed some time ago or have changed since.
     fn expire(&self) {
         let mut state = self.lock();
         let HoldTable { held, lingering, releases, has_idle_writers, .. } = &mut *state;
@@ -346,13 +347,12 @@ impl HoldRegistry {
         held.retain(|inode, held| {
             let is_idle_writer = held.is_idle_writer();
             let Some(registration) = &mut held.registration else { return true };
-            let Some((since, ticket)) = held.closed else {
+            let may_stay =
+                |(since, ticket): (Instant, _)| since.elapsed() < LINGER && self.coherence.is_fresh(*inode, ticket);
+            if held.closed.is_none_or(may_stay) {
                 if is_idle_writer {
                     releases.downgrade(*inode, registration);
                 }
-                return true;
-            };
-            if !is_idle_writer && since.elapsed() < LINGER && self.coherence.is_fresh(*inode, ticket) {
                 return true;
             }
             *lingering -= 1;
@@ -419,10 +419,10 @@ impl HoldRegistry {
         client: &Client,
         inode: InodeId,
         actor: &Actor,
-    ) -> Result<(), client::Error> {
-        let (_, session) = client.open_writer_handle(inode).await?;
+    ) -> Result<Attributes, client::Error> {
+        let (attributes, session) = client.open_writer_handle(inode).await?;
         self.record(inode, Registration { session, access: HoldAccess::Write }, actor);
-        Ok(())
+        Ok(attributes)
     }
 
     async fn report_releases(&self) {

@@ -101,11 +101,16 @@ impl FileTable {
             // The truncation may have happened even if the open fails.
             self.open_ahead.discard(inode);
         }
-        let (attributes, reader) = open_result?;
-        if attributes.is_directory() {
+        let opened = open_result?;
+        if opened.as_ref().is_some_and(|(attributes, _)| attributes.is_directory()) {
             return Err(Errno::EISDIR.into());
         }
-        let writer = writer?;
+        let (writer, registered_attributes) = writer?.unzip();
+        let (attributes, reader) = match (opened, registered_attributes.flatten()) {
+            (Some(opened), _) => opened,
+            (None, Some(attributes)) => (attributes, None),
+            (None, None) => (client.lstat(inode).await?, None),
+        };
         // Below cluster level 4, the registration does not refuse a version of an object, which is immutable.
         if flags.writes()
             && !attributes.no_xattrs
@@ -122,31 +127,31 @@ impl FileTable {
         Ok(self.open(attributes, (reader, ticket), flags, inode, (actor, hold)))
     }
 
-    /// Truncates a file that is being opened or looks it up, and returns a reader if it has read the block map.
+    /// Truncates a file that is being opened, or reads its block map and returns a reader. A file that is only written needs neither.
     async fn prepare_open(
         &self,
         client: &Client,
         actor: &Actor,
         inode: InodeId,
         (flags, clear_suid): (HandleFlags, bool),
-    ) -> Result<(Attributes, Option<FileReader>), FuseError> {
+    ) -> Result<Option<(Attributes, Option<FileReader>)>, FuseError> {
         if flags.truncate() {
             if let Some(file) = self.buffered_file(inode) {
                 self.write_as(&file, actor.clone());
-                return Ok((file.truncate(0, WriteOrigin::unlocked(clear_suid)).await?, None));
+                return Ok(Some((file.truncate(0, WriteOrigin::unlocked(clear_suid)).await?, None)));
             }
             let attributes =
                 client.truncate(inode, 0, ContentOptions { clear_suid, ..ContentOptions::default() }).await?;
             if clear_suid {
                 self.coherence.invalidate_attributes(inode);
             }
-            Ok((attributes, None))
+            Ok(Some((attributes, None)))
         } else if flags.reads() {
             // One request returns the attributes, and the content of a short file or the map of a long one.
             let reader = client.open(inode).await?;
-            Ok((reader.attributes().clone(), Some(reader)))
+            Ok(Some((reader.attributes().clone(), Some(reader))))
         } else {
-            Ok((client.lstat(inode).await?, None))
+            Ok(None)
         }
     }
 

@@ -120,6 +120,31 @@ async fn record_requests<T: Send + 'static>(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn created_file_is_reopened_without_requests_after_its_writer_has_ended() -> Result<()> {
+    if crate::skipped("created_file_is_reopened_without_requests_after_its_writer_has_ended") {
+        return Ok(());
+    }
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
+    let mount = TestMount::start(&cluster, &["-o", "attr_timeout=1h"])?;
+    fs::create_dir(mount.path().join("d"))?;
+    let mut number = 0;
+    // The first files are created before their directory is watched.
+    until("a new file is opened from the cache", async || {
+        number += 1;
+        let path = mount.path().join(format!("d/{number}"));
+        let reports = total_requests(&cluster, "CloseHandles").await?;
+        drop(File::create_new(&path)?);
+        until("the writer has ended", async || Ok(total_requests(&cluster, "CloseHandles").await? > reports)).await?;
+        let (counts, _) = count_requests(&cluster, &["Open"], move || Ok(File::open(path)?)).await?;
+        Ok(counts == [0])
+    })
+    .await?;
+    mount.finish().await?;
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn cached_file_is_reopened_without_requests() -> Result<()> {
     if crate::skipped("cached_file_is_reopened_without_requests") {
         return Ok(());
