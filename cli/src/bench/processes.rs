@@ -65,7 +65,9 @@ impl BenchProcesses {
         let options = QuickstartOptions::existing_or_new(dir.clone(), cluster_size.namenodes, cluster_size.datanodes)
             .map_err(to_anyhow)?;
         let (layout, lock) = claim(&options).map_err(to_anyhow)?;
-        let file = config::load(&layout::client_file(&dir), &[])?;
+        let client_file = layout::client_file(&dir);
+        let file = config::load(&client_file, &[])?;
+        file.use_credentials(&client_file)?;
         let namenodes = layout.namenode_names().into_iter().map(|name| (name, BenchServerRole::Namenode));
         let datanodes = layout.datanode_names().into_iter().map(|name| (name, BenchServerRole::Datanode));
         Ok(Self {

@@ -5,6 +5,7 @@
 mod baseline;
 mod connection;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -13,8 +14,10 @@ use anyhow::anyhow;
 use bytes::Bytes;
 use client::User;
 use http::Method;
-use s3_gateway::{Presign, S3Gateway, S3Settings};
+use s3_gateway::{Presign, S3Gateway, S3Settings, TlsSettings};
+use tls_trust::TrustedAuthorities;
 use tokio::sync::Mutex;
+use tokio_rustls::TlsConnector;
 use types::{ByteSize, Path};
 
 use super::limits::CHUNK_BYTES;
@@ -22,7 +25,7 @@ use super::load::run_concurrently;
 use super::report::{BenchReporter, BenchSample, Measurement};
 use super::testbed::{BenchClusterSize, ScratchDirArgs, Testbed};
 use baseline::BaselineServer;
-use connection::BenchHttpConnection;
+use connection::{BenchEndpoint, BenchHttpConnection};
 
 const REGION: &str = "us-east-1";
 /// The number of keys per page of a listing.
@@ -56,6 +59,12 @@ pub(crate) struct S3Args {
     /// Disable MD5 in the gateway
     #[arg(long)]
     without_md5: bool,
+    /// Use HTTPS, with this self-signed certificate for 127.0.0.1; the limits stay without it
+    #[arg(long, value_name = "FILE", requires = "tls_key")]
+    tls_certificate: Option<PathBuf>,
+    /// Private key of the certificate
+    #[arg(long, value_name = "FILE", requires = "tls_certificate")]
+    tls_key: Option<PathBuf>,
     /// Number of runs of each measurement; the median is reported
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     runs: u32,
@@ -68,6 +77,7 @@ struct S3Benchmark<'a> {
     args: &'a S3Args,
     testbed: &'a Testbed,
     gateway: S3Gateway,
+    endpoint: BenchEndpoint,
     bucket: String,
     access_key: String,
     secret: String,
@@ -86,6 +96,8 @@ impl S3Args {
 
 impl<'a> S3Benchmark<'a> {
     async fn start(args: &'a S3Args, testbed: &'a Testbed) -> anyhow::Result<Self> {
+        let connector = args.tls_certificate.as_deref().map(trusting_connector).transpose()?;
+        let tls = args.tls_certificate.clone().zip(args.tls_key.clone());
         let secrets_key = testbed.local().join("secrets.key");
         let sealing_key = SealingKey::create(&secrets_key)?;
         let (access_key, secret) = access_keys::generate()?;
@@ -99,6 +111,7 @@ impl<'a> S3Benchmark<'a> {
         client.objects().create_bucket(&bucket, &scratch, 0o700).await?;
         let settings = S3Settings {
             listen: ([127, 0, 0, 1], 0).into(),
+            tls: tls.map(|(certificate, key)| TlsSettings { certificate, key }),
             secrets_key,
             root: base.to_string(),
             region: REGION.to_owned(),
@@ -107,7 +120,8 @@ impl<'a> S3Benchmark<'a> {
         };
         let gateway = S3Gateway::start(settings, testbed.config()).await?;
         client.close().await?;
-        Ok(Self { args, testbed, gateway, bucket, access_key, secret: secret.to_string() })
+        let endpoint = BenchEndpoint { address: gateway.address(), tls: connector };
+        Ok(Self { args, testbed, gateway, endpoint, bucket, access_key, secret: secret.to_string() })
     }
 
     async fn measure(&self, reporter: &mut BenchReporter) -> anyhow::Result<()> {
@@ -148,8 +162,8 @@ impl<'a> S3Benchmark<'a> {
 
     /// Measures transfers of the large objects, using the baseline server if given and otherwise the gateway.
     async fn measure_large(&self, method: &Method, baseline: Option<&BaselineServer>) -> anyhow::Result<BenchSample> {
-        let address = baseline.map_or_else(|| self.gateway.address(), BaselineServer::address);
-        let connections = connect(address, self.args.streams).await?;
+        let baseline = baseline.map(|server| BenchEndpoint { address: server.address(), tls: None });
+        let connections = connect(baseline.as_ref().unwrap_or(&self.endpoint), self.args.streams).await?;
         let length = self.args.size.get();
         let targets: Vec<String> = (0..self.args.objects)
             .map(|index| self.presigned_target(method, &format!("large/{index}"), &[]))
@@ -179,7 +193,7 @@ impl<'a> S3Benchmark<'a> {
     }
 
     async fn measure_small(&self, method: &Method) -> anyhow::Result<BenchSample> {
-        let connections = connect(self.gateway.address(), self.args.connections).await?;
+        let connections = connect(&self.endpoint, self.args.connections).await?;
         let length = self.args.small.get();
         let count = self.args.count;
         let chunk = Bytes::from(vec![7; usize::try_from(length)?]);
@@ -226,7 +240,7 @@ impl<'a> S3Benchmark<'a> {
 
     /// Measures a complete listing that follows continuation tokens.
     async fn measure_listing(&self) -> anyhow::Result<BenchSample> {
-        let mut connection = BenchHttpConnection::open(self.gateway.address()).await?;
+        let mut connection = BenchHttpConnection::open(&self.endpoint).await?;
         let page = KEYS_PER_PAGE.to_string();
         let mut listed_keys = 0;
         let mut token = None::<String>;
@@ -266,10 +280,15 @@ impl<'a> S3Benchmark<'a> {
     }
 }
 
-async fn connect(address: std::net::SocketAddr, count: u32) -> anyhow::Result<Vec<Arc<Mutex<BenchHttpConnection>>>> {
+fn trusting_connector(certificate: &std::path::Path) -> anyhow::Result<TlsConnector> {
+    let pem = tls_trust::read_authorities(certificate).map_err(|problem| anyhow!(problem))?;
+    Ok(Arc::new(TrustedAuthorities::from_pem(&pem)?.into_client_config()).into())
+}
+
+async fn connect(endpoint: &BenchEndpoint, count: u32) -> anyhow::Result<Vec<Arc<Mutex<BenchHttpConnection>>>> {
     let mut connections = Vec::new();
     for _ in 0..count {
-        connections.push(Arc::new(Mutex::new(BenchHttpConnection::open(address).await?)));
+        connections.push(Arc::new(Mutex::new(BenchHttpConnection::open(endpoint).await?)));
     }
     Ok(connections)
 }

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::net::SocketAddr;
 
-use anyhow::bail;
+use anyhow::{Context as _, bail};
 use bytes::Bytes;
 use futures::stream;
 use http::header::{CONTENT_LENGTH, HOST};
@@ -15,6 +15,8 @@ use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
+use tokio_rustls::TlsConnector;
+use tokio_util::either::Either;
 
 /// A body that is generated while it is sent.
 pub(super) type GeneratedBody = UnsyncBoxBody<Bytes, Infallible>;
@@ -26,10 +28,26 @@ pub(super) struct BenchHttpConnection {
     task: JoinHandle<()>,
 }
 
+/// The address of a server, and for HTTPS the connector that trusts its certificate.
+#[derive(Clone)]
+pub(super) struct BenchEndpoint {
+    pub(super) address: SocketAddr,
+    pub(super) tls: Option<TlsConnector>,
+}
+
 impl BenchHttpConnection {
-    pub(super) async fn open(address: SocketAddr) -> anyhow::Result<Self> {
+    pub(super) async fn open(&BenchEndpoint { address, ref tls }: &BenchEndpoint) -> anyhow::Result<Self> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
+        let stream = match tls {
+            Some(tls) => Either::Left(tls.connect(address.ip().into(), stream).await.with_context(|| {
+                format!(
+                    "cannot connect with TLS; the certificate must be self-signed, for {}, and no authority",
+                    address.ip()
+                )
+            })?),
+            None => Either::Right(stream),
+        };
         let (sender, connection) = handshake(TokioIo::new(stream)).await?;
         let task = tokio::spawn(async move {
             if let Err(error) = connection.await {
