@@ -1,30 +1,37 @@
 //! The digests of a request body: an optional MD5 for the etag, and the declared or default checksum.
 //!
-//! MD5 and SHA of a large body are computed on a separate thread, in parallel with the write to the cluster.
+//! MD5 and SHA of a large body are computed on other threads, in parallel with the write to the cluster.
+
+mod lanes;
+mod md5_pool;
+
+use std::sync::{Arc, LazyLock};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use crc_fast::{CrcAlgorithm, Digest as Crc};
-use md5::{Digest as _, Md5};
+use md5_many::Md5State;
 use sha1::Sha1;
-use sha2::Sha256;
+use sha2::{Digest as _, Sha256};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 use tokio::task::JoinHandle;
 
+use self::md5_pool::{DigestThreadError, Md5Pool, PooledMd5};
 use crate::protocol::properties::{Algorithm, Checksum};
 
 /// The body size in bytes above which slow digests move to a thread.
 const THREAD_THRESHOLD: usize = 128 << 10;
-/// The size of a batch for the digest thread. Batching amortizes the two context switches of each hand-off.
+/// The size of a batch for another thread. Batching amortizes the two context switches of each hand-off.
 const BATCH_BYTES: usize = 512 << 10;
 /// The maximum number of chunks in a batch, because each may keep a larger buffer alive.
 const BATCH_CHUNKS: usize = 64;
-/// The maximum number of batches queued for the thread.
+/// The maximum number of batches queued for a SHA thread.
 const QUEUE_CAPACITY: usize = 1;
-/// Limits the number of digest threads. Beyond this the cores are busy anyway, and more threads and queues only use
+/// Limits the number of SHA threads. Beyond this the cores are busy anyway, and more threads and queues only use
 /// memory.
 static THREAD_PERMITS: Semaphore = Semaphore::const_new(16);
+static MD5_POOL: LazyLock<Arc<Md5Pool>> = LazyLock::new(Md5Pool::for_this_machine);
 
 /// The state of an incremental checksum.
 enum ChecksumState {
@@ -107,7 +114,7 @@ pub(crate) struct DigestSelection {
 }
 
 pub(crate) struct DigestState {
-    md5: Option<Md5>,
+    md5: Option<Md5State>,
     algorithm: Algorithm,
     sum: ChecksumState,
 }
@@ -132,7 +139,7 @@ impl BodyDigests {
 
 impl DigestState {
     pub(crate) fn new(DigestSelection { algorithm, md5 }: DigestSelection) -> Self {
-        Self { md5: md5.then(Md5::new), algorithm, sum: ChecksumState::new(algorithm) }
+        Self { md5: md5.then(Md5State::new), algorithm, sum: ChecksumState::new(algorithm) }
     }
 
     pub(crate) fn update(&mut self, bytes: &[u8]) {
@@ -144,106 +151,108 @@ impl DigestState {
 
     pub(crate) fn finish(self) -> BodyDigests {
         let value = BASE64_STANDARD.encode(self.sum.finish(self.algorithm));
-        BodyDigests {
-            md5: self.md5.map(|md5| md5.finalize().into()),
-            checksum: Checksum { algorithm: self.algorithm, value },
-        }
+        BodyDigests { md5: self.md5.map(|md5| md5.finalize()), checksum: Checksum { algorithm: self.algorithm, value } }
     }
 }
 
 /// Digests a body chunk by chunk.
 pub(crate) struct Digester {
     length: usize,
-    /// The digests that are computed inline. While the thread runs, this is at most a CRC.
+    /// The digests that are computed inline. Those that have moved to other threads are outdated here.
     digests: Box<DigestState>,
-    thread: Option<DigestThread>,
-}
-
-/// The expensive digests, which move to a thread.
-struct SlowDigests {
-    md5: Option<Md5>,
-    sha: Option<ChecksumState>,
-}
-
-struct DigestThread {
+    md5: Option<Box<PooledMd5>>,
+    sha: Option<ShaThread>,
+    /// The chunks that the other threads have not received yet.
     batch: Vec<Bytes>,
-    batches: mpsc::Sender<Vec<Bytes>>,
-    digests: JoinHandle<SlowDigests>,
 }
 
-/// The digest thread exited unexpectedly.
-#[derive(Debug, thiserror::Error)]
-#[error("the digest of a body was lost")]
-pub(crate) struct DigestThreadError;
+struct ShaThread {
+    batches: mpsc::Sender<Vec<Bytes>>,
+    sum: JoinHandle<ChecksumState>,
+}
 
 impl Digester {
     pub(crate) fn new(selection: DigestSelection) -> Self {
-        Self { length: 0, digests: Box::new(DigestState::new(selection)), thread: None }
+        Self { length: 0, digests: Box::new(DigestState::new(selection)), md5: None, sha: None, batch: Vec::new() }
     }
 
-    pub(crate) async fn update(&mut self, bytes: Bytes) -> Result<(), DigestThreadError> {
+    pub(crate) async fn update(&mut self, mut bytes: Bytes) -> Result<(), DigestThreadError> {
         self.length += bytes.len();
-        let has_sha = !matches!(self.digests.sum, ChecksumState::Crc(_));
-        if self.thread.is_none()
-            && self.length > THREAD_THRESHOLD
-            && (has_sha || self.digests.md5.is_some())
-            && let Ok(permit) = THREAD_PERMITS.try_acquire()
-        {
-            let DigestState { md5, algorithm, sum } = &mut *self.digests;
-            let sha = has_sha.then(|| std::mem::replace(sum, ChecksumState::new(*algorithm)));
-            self.thread = Some(DigestThread::start(SlowDigests { md5: md5.take(), sha }, permit));
+        while !bytes.is_empty() {
+            // A digest moves only between batches, or it would get some chunks twice.
+            if self.batch.is_empty() && self.length > THREAD_THRESHOLD {
+                self.move_slow_digests();
+            }
+            // Batches of one size keep all lanes of the MD5 busy.
+            let room = BATCH_BYTES - self.batch.iter().map(Bytes::len).sum::<usize>();
+            let chunk = bytes.split_to(bytes.len().min(room));
+            if let Some(md5) = &mut self.digests.md5 {
+                md5.update(&chunk);
+            }
+            if self.sha.is_none() {
+                self.digests.sum.update(&chunk);
+            }
+            if self.md5.is_some() || self.sha.is_some() {
+                let is_full = chunk.len() == room || self.batch.len() + 1 == BATCH_CHUNKS;
+                self.batch.push(chunk);
+                if is_full {
+                    self.send_batch().await?;
+                }
+            }
         }
-        if self.thread.is_none() || !has_sha {
-            self.digests.update(&bytes);
-        }
-        match &mut self.thread {
-            Some(thread) => thread.push(bytes).await,
-            None => Ok(()),
-        }
+        Ok(())
     }
 
     pub(crate) async fn finish(mut self) -> Result<BodyDigests, DigestThreadError> {
-        if let Some(thread) = self.thread {
-            let SlowDigests { md5, sha } = thread.finish().await?;
-            self.digests.md5 = md5;
-            if let Some(sha) = sha {
-                self.digests.sum = sha;
-            }
+        if !self.batch.is_empty() {
+            self.send_batch().await?;
+        }
+        if let Some(mut md5) = self.md5 {
+            self.digests.md5 = Some(md5.state().await?);
+        }
+        if let Some(ShaThread { batches, sum }) = self.sha {
+            drop(batches);
+            self.digests.sum = sum.await.map_err(|_| DigestThreadError)?;
         }
         Ok(self.digests.finish())
     }
+
+    /// Moves MD5 and SHA to other threads, as far as these have room.
+    fn move_slow_digests(&mut self) {
+        let DigestState { md5, algorithm, sum } = &mut *self.digests;
+        if let Some(pooled) = md5.and_then(|state| MD5_POOL.join(state)) {
+            *md5 = None;
+            self.md5 = Some(Box::new(pooled));
+        }
+        if self.sha.is_none()
+            && !matches!(sum, ChecksumState::Crc(_))
+            && let Ok(permit) = THREAD_PERMITS.try_acquire()
+        {
+            self.sha = Some(ShaThread::start(std::mem::replace(sum, ChecksumState::new(*algorithm)), permit));
+        }
+    }
+
+    async fn send_batch(&mut self) -> Result<(), DigestThreadError> {
+        let batch = std::mem::take(&mut self.batch);
+        if let Some(sha) = &self.sha {
+            sha.batches.send(batch.clone()).await.map_err(|_| DigestThreadError)?;
+        }
+        match &mut self.md5 {
+            Some(md5) => md5.push(batch).await,
+            None => Ok(()),
+        }
+    }
 }
 
-impl DigestThread {
-    fn start(mut digests: SlowDigests, permit: SemaphorePermit<'static>) -> Self {
+impl ShaThread {
+    fn start(mut sum: ChecksumState, permit: SemaphorePermit<'static>) -> Self {
         let (batches, mut receiver) = mpsc::channel::<Vec<Bytes>>(QUEUE_CAPACITY);
-        let digests = tokio::task::spawn_blocking(move || {
-            for bytes in std::iter::from_fn(|| receiver.blocking_recv()).flatten() {
-                if let Some(md5) = &mut digests.md5 {
-                    md5.update(&bytes);
-                }
-                if let Some(sha) = &mut digests.sha {
-                    sha.update(&bytes);
-                }
-            }
+        let sum = tokio::task::spawn_blocking(move || {
+            std::iter::from_fn(|| receiver.blocking_recv()).flatten().for_each(|bytes| sum.update(&bytes));
             drop(permit);
-            digests
+            sum
         });
-        Self { batch: Vec::new(), batches, digests }
-    }
-
-    async fn push(&mut self, bytes: Bytes) -> Result<(), DigestThreadError> {
-        self.batch.push(bytes);
-        if self.batch.len() < BATCH_CHUNKS && self.batch.iter().map(Bytes::len).sum::<usize>() < BATCH_BYTES {
-            return Ok(());
-        }
-        self.batches.send(std::mem::take(&mut self.batch)).await.map_err(|_| DigestThreadError)
-    }
-
-    async fn finish(self) -> Result<SlowDigests, DigestThreadError> {
-        self.batches.send(self.batch).await.map_err(|_| DigestThreadError)?;
-        drop(self.batches);
-        self.digests.await.map_err(|_| DigestThreadError)
+        Self { batches, sum }
     }
 }
 
@@ -287,7 +296,7 @@ mod tests {
                 reference.update(&chunk);
                 digester.update(chunk).await.expect("digest succeeds");
             }
-            assert_eq!(digester.thread.is_some(), has_thread, "{selection:?}");
+            assert_eq!(digester.md5.is_some() || digester.sha.is_some(), has_thread, "{selection:?}");
             assert_eq!(digester.finish().await.expect("digest succeeds"), reference.finish(), "{selection:?}");
         }
     }
