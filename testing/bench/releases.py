@@ -27,7 +27,7 @@ MIN_ROUNDS = 3
 # The 97.5th percentile of Student's t, by degrees of freedom.
 STUDENT_T = {2: 4.30, 3: 3.18, 4: 2.78, 5: 2.57, 6: 2.45, 7: 2.36, 9: 2.26, 14: 2.14, 29: 2.05}
 NEW_FILES = "create,write-small,open,stat-cold,rename,unlink,mkdir,unpack,append-fsync,write-random,write-large,read-large,read-random"
-DEFAULT_BENCHMARKS = ["meta", "write", "read", "small", "s3", "compare-1", "compare-3"]
+DEFAULT_BENCHMARKS = ["meta", "write", "read", "small", "s3", "compare-1", "compare-3", "processes-fsync", "processes-close"]
 
 Benchmark = Callable[[Suites], list[Measurement]]
 # The values of the earlier and the later program, by benchmark, metric and unit.
@@ -40,6 +40,13 @@ def compare(suites: Suites, driver: str, nodes: int, durability: str, options: s
         suites.open_to_users(point)
         found = run(driver, "bench", "compare", "--json", "--runs=1", f"--uid={USER_ID}", *options.split(), point)
     return [measurement | {"metric": f"{measurement['metric']} {nodes}+{nodes} {durability}"} for measurement in found]
+
+
+def several_processes(suites: Suites, durability: str) -> list[Measurement]:
+    with Stores(suites.ashlar, suites.scratch) as stores:
+        point = stores.mount_ashlar("ashlar", 1, durability)
+        suites.open_to_users(point)
+        return run(sys.executable, HERE / "small_files.py", "--runs=1", point)
 
 
 def first_read(suites: Suites, driver: str) -> list[Measurement]:
@@ -69,6 +76,8 @@ def benchmarks(driver: str) -> dict[str, Benchmark]:
         "s3": lambda suites: suites.bench("s3 --size=16MiB --objects=8 --count=2000 --keys=5000 --runs=1"),
         "compare-1": lambda suites: compare(suites, driver, 1, "fsync", f"--files=1000 --size=64MiB --only={NEW_FILES}"),
         "compare-3": lambda suites: compare(suites, driver, 3, "close", "--files=300 --size=16MiB --only=create,write-small,append-fsync,overwrite-fsync"),
+        "processes-fsync": lambda suites: several_processes(suites, "fsync"),
+        "processes-close": lambda suites: several_processes(suites, "close"),
         "namenode-cpu": lambda suites: suites.script("namenode_cpu.py", "--runs=1"),
         "first-read": lambda suites: first_read(suites, driver),
         "old-files": lambda suites: compare(suites, driver, 1, "fsync", "--files=1000 --only=stat-old,rewrite-old,rename-old,mixed-old"),
@@ -127,7 +136,7 @@ def main() -> None:
     parser.add_argument("before", help="the earlier program")
     parser.add_argument("after", help="the later program, whose `bench compare` must have --uid")
     parser.add_argument("--only", nargs="+", choices=list(benchmarks("")), default=DEFAULT_BENCHMARKS, help="default: %(default)s")
-    parser.add_argument("--seconds", type=float, default=300, help=f"the time for all rounds, of which at least {MIN_ROUNDS} run; default: %(default)s")
+    parser.add_argument("--seconds", type=float, default=600, help=f"the time for all rounds, of which at least {MIN_ROUNDS} run; default: %(default)s")
     arguments = parser.parse_args()
     known = benchmarks(arguments.after)
     samples, failed = measure({name: known[name] for name in arguments.only}, (arguments.before, arguments.after), arguments.seconds)

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
+from harness.cluster import Cluster
 from harness.results import Measurement, parse
 from stores import Stores
 from users import USER_ID
@@ -19,6 +20,7 @@ HERE = Path(__file__).parent
 # In seconds.
 COMMAND_TIMEOUT = 300
 LONG_TIMEOUT = 720
+TRAINING_TIMEOUT = 1800
 CLEANUP_TIMEOUT = 20
 # The columns of the comparison: the number of namenodes and of datanodes, and the durability of the mount.
 ASHLAR_MOUNTS = {"1+1 fsync": (1, "fsync"), "3+3 fsync": (3, "fsync"), "3+3 close": (3, "close")}
@@ -36,6 +38,12 @@ COMPARISONS = [
     (["3+3 close"], "--only=unpack,read-old,mixed-old --files=256"),
 ]
 LIMITS = ["tcp", "disk_write", "fdatasync", "sync_chain", "sync_chain3"]
+# The benchmarks that run without and with TLS, and their rows in the README.
+META = "meta --kills=0 --count=16000"
+FAILOVER = "meta --failover --kills=5"
+S3 = "s3 --objects=8 --count=8000 --keys=50000"
+HEADLINE_METRICS = ["meta.create", "meta.stat", "s3.small_put", "s3.small_get", "meta.failover"]
+SELF_SIGNED = "-x509 -newkey ed25519 -nodes -subj /CN=bench -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE"
 
 
 def run(*command: str | Path, timeout: float = COMMAND_TIMEOUT) -> list[Measurement]:
@@ -52,6 +60,11 @@ def run(*command: str | Path, timeout: float = COMMAND_TIMEOUT) -> list[Measurem
     if process.returncode != 0:
         raise subprocess.CalledProcessError(process.returncode, command)
     return parse(output)
+
+
+def with_columns(results: list[Measurement], points: dict[str, Path]) -> list[Measurement]:
+    """Names the column of each measurement after its directory."""
+    return [found | {"column": name} for name, point in points.items() for found in results if found["directory"] == str(point)]
 
 
 class Suites:
@@ -88,7 +101,27 @@ class Suites:
             for columns, options in COMPARISONS:
                 os.sync()
                 results += run(self.ashlar, "bench", "compare", "--json", f"--uid={USER_ID}", *options.split(), *(points[name] for name in columns))
-        return [found | {"column": name} for name, point in points.items() for found in results if found["directory"] == str(point)]
+        return with_columns(results, points)
+
+    def several_processes(self) -> list[Measurement]:
+        with Stores(self.ashlar, self.scratch) as stores:
+            points = {f"1+1 {mode}": stores.mount_ashlar(mode, 1, mode) for mode in ("fsync", "close")}
+            points |= {"MooseFS": stores.mount_moosefs(), "local disk": stores.directory("local")}
+            self.open_to_users(*points.values())
+            return with_columns(run(sys.executable, HERE / "small_files.py", *points.values()), points)
+
+    def with_keys(self) -> list[Measurement]:
+        """Repeats the metadata, S3 and failover rows of the README on clusters whose connections all use TLS."""
+        certificate, key = self.scratch / "certificate.pem", self.scratch / "key.pem"
+        subprocess.run(["openssl", "req", *SELF_SIGNED.split(), "-out", certificate, "-keyout", key], check=True, capture_output=True)
+        results = []
+        for name, namenodes, datanodes, arguments in [("meta", 3, 1, META), ("s3", 1, 3, f"{S3} --tls-certificate={certificate} --tls-key={key}")]:
+            with Cluster(self.ashlar, self.scratch / name, namenodes, keys=True, datanodes=datanodes, variables={}) as cluster:
+                cluster.start()
+                results += self.bench(f"{arguments} --config={cluster.client_config}")
+        with Cluster(self.ashlar, self.scratch / "failover", 3, keys=True, datanodes=1) as cluster:
+            results += self.bench(f"{FAILOVER} --cluster-dir={cluster.root}")
+        return [found for found in results if found["metric"] in HEADLINE_METRICS]
 
     def encryption(self) -> list[Measurement]:
         """Runs on a tmpfs, because the disk would hide the cost of the cipher."""
@@ -106,16 +139,18 @@ SUITES: dict[str, Callable[[Suites], list[Measurement]]] = {
     "round-trips": lambda suites: suites.script("round_trips.py"),
     "sqlite": Suites.sqlite,
     "compare": Suites.compare,
+    "processes": Suites.several_processes,
     "s3-peers": lambda suites: suites.script("s3_peers.py"),
     "namenode-cpu": lambda suites: suites.script("namenode_cpu.py"),
     "hdfs": lambda _: run(HERE.parent / "hdfs/run.sh", "benchmark", "--short", timeout=LONG_TIMEOUT),
     "costs": lambda suites: suites.script("costs.py", "--only round-trip append-fsync tar-x mixed-old"),
     "limits": lambda suites: suites.bench("limits --runs=3 " + " ".join(f"--only=limit.{name}" for name in LIMITS)),
-    "meta": lambda suites: suites.bench("meta --kills=0 --count=16000"),
-    "failover": lambda suites: suites.bench("meta --failover --kills=5"),
+    "meta": lambda suites: suites.bench(META),
+    "failover": lambda suites: suites.bench(FAILOVER),
     "large-files": lambda suites: suites.bench("write --level=close --size=512MiB") + suites.bench("read --count=30000"),
     "tls": lambda _: run(sys.executable, HERE / "network.py", "durable-throughput"),
-    "s3": lambda suites: suites.bench("s3 --objects=8 --count=8000 --keys=50000"),
+    "keys": Suites.with_keys,
+    "s3": lambda suites: suites.bench(S3),
     "small-files": lambda suites: suites.bench("small"),
     "encryption": Suites.encryption,
     "feeds": lambda suites: suites.script("feeds.py"),
@@ -126,4 +161,5 @@ SUITES: dict[str, Callable[[Suites], list[Measurement]]] = {
     "nbd": lambda _: run(HERE / "interfaces.sh", "nbd"),
     "interfaces": lambda _: run(HERE / "interfaces.sh", "overview"),
     "python": lambda _: run(HERE / "interfaces.sh", "python"),
+    "training": lambda _: run(HERE / "interfaces.sh", "training", timeout=TRAINING_TIMEOUT),
 }

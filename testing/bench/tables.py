@@ -100,11 +100,11 @@ def headline(results: dict[str, list[Measurement]]) -> str:
     rows = [
         ["sequential read", figure("large-files", "read.sequential"), figure("tls", "read.sequential")],
         ["sequential write, synced", figure("large-files", "write.close"), figure("tls", "write.close")],
-        ["file creates", figure("meta", "meta.create"), ""],
-        ["stats", figure("meta", "meta.stat"), ""],
-        ["S3 PUT of 4 KiB objects, which are stored inline", figure("s3", "s3.small_put"), ""],
-        ["S3 GET of the same", figure("s3", "s3.small_get"), ""],
-        ["pause when the leading namenode is killed", figure("failover", "meta.failover"), ""],
+        ["file creates", figure("meta", "meta.create"), figure("keys", "meta.create")],
+        ["stats", figure("meta", "meta.stat"), figure("keys", "meta.stat")],
+        ["S3 PUT of 4 KiB objects, which are stored inline", figure("s3", "s3.small_put"), figure("keys", "s3.small_put")],
+        ["S3 GET of the same", figure("s3", "s3.small_get"), figure("keys", "s3.small_get")],
+        ["pause when the leading namenode is killed", figure("failover", "meta.failover"), figure("keys", "meta.failover")],
     ]
     return table(["median", "without TLS", "with TLS"], rows)
 
