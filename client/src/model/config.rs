@@ -59,7 +59,7 @@ pub struct Config {
     ///
     /// The datanode passes the file descriptors to the client.
     pub local_reads: bool,
-    /// The maximum number of idle data connections kept per datanode. Defaults to 8.
+    /// The maximum number of idle data connections kept per datanode. Defaults to 32.
     pub idle_connections: usize,
 }
 
@@ -79,7 +79,7 @@ impl Default for Config {
             write_memory: ByteSize::mib(64),
             read_memory: ByteSize::mib(64),
             local_reads: true,
-            idle_connections: 8,
+            idle_connections: 32,
         }
     }
 }
