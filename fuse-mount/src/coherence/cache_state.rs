@@ -173,6 +173,13 @@ pub(super) struct TrackedInode {
     last_local_change: u64,
 }
 
+/// The directory in which a file had a watched name at some time.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct WatchedName {
+    directory: InodeId,
+    ticket: CacheTicket,
+}
+
 #[derive(Debug, Clone, Copy)]
 pub(super) struct CachedAttributes {
     cached_at: Instant,
@@ -208,6 +215,19 @@ impl CacheState {
         since.is_some_and(|since| since <= ticket.0)
             && node.last_change <= ticket.0
             && self.has_all_notifications(ticket)
+    }
+
+    /// Returns the name of a file if its removal would be noticed from now on.
+    pub(super) fn watched_name(&self, inode: InodeId) -> Option<WatchedName> {
+        let ticket = CacheTicket(self.clock);
+        let directory = self.nodes.get(&inode)?.directory;
+        self.is_fresh(inode, ticket).then_some(WatchedName { directory, ticket })
+    }
+
+    /// Returns whether a file is known to be unchanged by others under that name. After the kernel has forgotten the file, only an unchanged
+    /// directory shows that.
+    pub(super) fn has_kept_name(&self, inode: InodeId, WatchedName { directory, ticket }: WatchedName) -> bool {
+        self.is_fresh(inode, ticket) || self.is_current(directory, ticket)
     }
 
     /// Returns whether a notification, the loss of notifications or a lock grant has invalidated unwatched content of a

@@ -66,6 +66,7 @@ pub(crate) use write_back::CacheTicket;
 use write_back::{Actor, AttributeCache};
 
 use cache_state::CacheState;
+pub(crate) use cache_state::WatchedName;
 pub(crate) use dentry_key::DentryKey;
 use events::listen;
 use kernel_notice::KernelNotice;
@@ -210,6 +211,16 @@ impl Coherence {
     /// Returns whether a name is known to refer to something other than a directory.
     pub(crate) fn is_file(&self, key: &DentryKey) -> bool {
         self.lock().is_file(key)
+    }
+
+    /// Returns the name of a file if its removal would be noticed from now on.
+    pub(crate) fn watched_name(&self, inode: InodeId) -> Option<WatchedName> {
+        self.lock().watched_name(inode)
+    }
+
+    /// Returns whether a file still has that name, and no other client has changed it.
+    pub(crate) fn has_kept_name(&self, inode: InodeId, name: WatchedName) -> bool {
+        self.lock().has_kept_name(inode, name)
     }
 
     /// Returns whether there was neither a notification nor a local change of the attributes since `ticket`.

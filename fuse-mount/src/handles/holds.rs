@@ -21,9 +21,9 @@ use nonpoison::{Mutex, MutexGuard};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot, watch};
 use tracing::debug;
 use types::{Code, InodeId, SessionId};
-use write_back::{Actor, AttributeCache as _, WriterRegistry};
+use write_back::{Actor, WriterRegistry};
 
-use crate::coherence::{CacheTicket, Coherence};
+use crate::coherence::{Coherence, WatchedName};
 use crate::handles::registration::{HeldFile, HoldAccess, Registration, Releases};
 use crate::handles::scan::ScanDetector;
 
@@ -298,12 +298,11 @@ impl HoldRegistry {
         registered.wait_for(|watermark| *watermark >= next).await.expect("self owns the sender");
     }
 
-    /// Returns the current time and ticket if a file that is closed now may stay registered.
-    fn may_linger(&self, state: &HoldTable, inode: InodeId) -> Option<(Instant, CacheTicket)> {
-        let ticket = self.coherence.ticket();
+    /// Returns the current time and the name of a file that is closed now, if it may stay registered.
+    fn may_linger(&self, state: &HoldTable, inode: InodeId) -> Option<(Instant, WatchedName)> {
         // An unwatched file must not linger: its removal would go unnoticed, and its space would stay allocated.
-        let is_allowed = state.lingering < MAX_LINGERING && self.coherence.is_fresh(inode, ticket);
-        is_allowed.then(|| (Instant::now(), ticket))
+        let name = self.coherence.watched_name(inode)?;
+        (state.lingering < MAX_LINGERING).then(|| (Instant::now(), name))
     }
 
     fn close(&self, inode: InodeId, access: HoldAccess) {
@@ -348,7 +347,7 @@ impl HoldRegistry {
             let is_idle_writer = held.is_idle_writer();
             let Some(registration) = &mut held.registration else { return true };
             let may_stay =
-                |(since, ticket): (Instant, _)| since.elapsed() < LINGER && self.coherence.is_fresh(*inode, ticket);
+                |(since, name): (Instant, _)| since.elapsed() < LINGER && self.coherence.has_kept_name(*inode, name);
             if held.closed.is_none_or(may_stay) {
                 if is_idle_writer {
                     releases.downgrade(*inode, registration);

@@ -7,7 +7,7 @@ use client::ReleasedHandles;
 use types::{InodeId, SessionId};
 use write_back::Actor;
 
-use crate::coherence::CacheTicket;
+use crate::coherence::WatchedName;
 
 /// The purpose for which a file is held.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,8 +33,8 @@ pub(super) struct HeldFile {
     pub(super) registration: Option<Registration>,
     /// The number of registrations in progress that replace one of an ended session.
     pub(super) renewals: u32,
-    /// The time and ticket of the last close; `None` while the file is open.
-    pub(super) closed: Option<(Instant, CacheTicket)>,
+    /// The time of the last close, and the name that the file had then; `None` while the file is open.
+    pub(super) closed: Option<(Instant, WatchedName)>,
 }
 
 impl HeldFile {

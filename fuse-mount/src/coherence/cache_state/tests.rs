@@ -596,3 +596,23 @@ fn lock_grant_raises_the_length_until_it_includes_all_changes() {
     state.invalidate_all();
     assert_eq!(state.growth_notices(FILE, 9, after_change).len(), 2, "a change may have been missed");
 }
+
+#[test]
+fn forgotten_file_keeps_its_name_until_its_directory_changes() {
+    let changes: [fn(&mut CacheState); 3] = [
+        |state| drop(state.apply_change(change(&["a"], &[]))),
+        |state| drop(state.apply_change(change(&[], &[(FILE, false)]))),
+        |state| drop(state.invalidate_all()),
+    ];
+    for apply in changes {
+        let mut state = state_watching(&[DIRECTORY]);
+        assert!(state.watched_name(FILE).is_none());
+        let ticket = now(&state);
+        grant(&mut state, ticket, &key("a"), &file());
+        let name = state.watched_name(FILE).expect("the file is tracked");
+        state.forget(FILE, 1);
+        assert!(state.has_kept_name(FILE, name));
+        apply(&mut state);
+        assert!(!state.has_kept_name(FILE, name));
+    }
+}
