@@ -5,7 +5,7 @@ use md5_many::{Md5Many, Md5State};
 
 /// The number of bodies in one step. A step takes about as long as one and a half bodies alone.
 pub(super) const LANES: usize = 8;
-/// The number of bodies from which a step is faster than hashing each alone, also with the narrower vectors of ARM.
+/// The number of bodies from which a step is clearly faster than hashing each alone.
 pub(super) const MIN_BODIES: usize = 3;
 
 /// The state of one body, and the chunks to add to it.

@@ -198,6 +198,19 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn lost_thread_fails_the_queued_bodies_and_is_replaced() {
+        let pool = Md5Pool::new(1);
+        let mut bodies = [(); MIN_BODIES].map(|()| pool.join(Md5State::new()).expect("the pool has room"));
+        bodies[0].push(vec![Bytes::from_static(b"lost")]).await.expect("the batch waits for others");
+        pool.queue.lock().threads += 1;
+        drop(PoolThread { pool: Arc::clone(&pool), is_counted: true });
+        assert!(bodies[0].state().await.is_err());
+        bodies[1].push(vec![Bytes::from_static(b"later")]).await.expect("the pool runs");
+        let expected: [u8; 16] = Md5::digest(b"later").into();
+        assert_eq!(bodies[1].state().await.expect("the pool runs").finalize(), expected);
+    }
+
+    #[tokio::test]
     async fn abandoned_body_frees_its_batch_and_its_place() {
         let pool = Md5Pool::new(1);
         let mut bodies = Vec::from_iter(std::iter::from_fn(|| pool.join(Md5State::new())));
