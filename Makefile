@@ -12,7 +12,7 @@ debug_binary := $(CARGO_TARGET_DIR)/debug/ashlar
 optimized_binary := $(CARGO_TARGET_DIR)/release/ashlar
 tiers := test-cli test-cluster test-encryption test-exports test-hdfs test-install test-interfaces test-library test-mount test-nbd test-python test-s3 test-sign-on test-upgrade test-web
 
-.PHONY: help setup run debug build client release deb dist wheel demo bench bench-docs picture docs quick test check test-all test-suites $(tiers) test-cookbook test-long thrash fuzz
+.PHONY: help setup run debug build client release deb rpm dist wheel demo bench bench-docs picture docs quick test check test-all test-suites $(tiers) test-cookbook test-long thrash fuzz
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
 
@@ -51,11 +51,15 @@ release: ## build a binary for distribution, with link-time optimization and the
 deb: release ## build a Debian package in dist/, and one with its debug information
 	@packaging/deb.sh "$(optimized_binary)" dist
 
+rpm: release ## build an RPM in dist/
+	@packaging/rpm.sh "$(optimized_binary)" dist
+
 dist: ## build all packages and archives in an empty dist/, with their checksums
 	@rm -rf dist
 	@$(MAKE) --no-print-directory wheel client
 	@packaging/deb.sh "$(optimized_binary)" dist
-	@$(MAKE) --no-print-directory deb
+	@packaging/rpm.sh "$(optimized_binary)" dist
+	@$(MAKE) --no-print-directory deb rpm
 	@packaging/tar.sh "$(optimized_binary)" dist
 	@cd dist && sha256sum ashlar* >SHA256SUMS
 

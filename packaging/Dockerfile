@@ -6,7 +6,8 @@ FROM docker.io/library/rust:1.100-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends libclang-dev protobuf-compiler && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked -p cli && install -D --strip target/release/ashlar /out/bin/ashlar
+RUN cargo build --release --locked -p cli && install -D --strip target/release/ashlar /out/bin/ashlar \
+    && packaging/notices.py ashlar /out/share/doc/ashlar
 
 # To use a program that is already built, unpack its archive and add: --build-context program=DIRECTORY
 FROM scratch AS program
@@ -19,7 +20,7 @@ RUN apt-get update && apt-get install -y --no-install-recommends curl fuse3 jq l
     && groupadd --system --gid 900 ashlar \
     && useradd --system --uid 900 --gid 900 --home-dir /srv/ashlar --shell /usr/sbin/nologin ashlar \
     && install -d -o 900 -g 900 -m 0700 /srv/ashlar /data
-COPY --from=program /bin/ashlar /usr/local/bin/ashlar
+COPY --from=program / /usr/local/
 # Kubernetes accepts only numbers under runAsNonRoot.
 USER 900:900
 VOLUME /srv/ashlar

@@ -11,7 +11,7 @@ umask 022
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 stage=$work/program
-"$here/stage.sh" "$binary" "$stage/usr"
+name=$("$here/stage-system.sh" "$binary" "$stage")
 version=$("$binary" --version | cut -d' ' -f2)
 architecture=$(dpkg --print-architecture)
 
@@ -29,9 +29,8 @@ build() {
     echo "$package"
 }
 
-# For `mount -t ashlar`.
-mkdir "$stage/usr/sbin" "$stage/DEBIAN" "$work/debian"
-ln -s ../bin/ashlar "$stage/usr/sbin/mount.ashlar"
+mkdir "$stage/DEBIAN" "$work/debian"
+install -m 0644 "$here/debian/copyright" "$stage/usr/share/doc/$name/"
 # dpkg-shlibdeps needs a source package around it.
 touch "$work/debian/control"
 # Debian's libraries come first: ld.so.conf may list those of another compiler, which no package owns.
@@ -39,11 +38,9 @@ system_libraries=/lib/$(dpkg-architecture --query DEB_HOST_MULTIARCH)
 libraries=$(cd "$work" && dpkg-shlibdeps -l"$system_libraries" -O --warnings=0 "$stage/usr/bin/ashlar")
 libraries=${libraries#shlibs:Depends=}
 
-if "$binary" namenode --help >/dev/null 2>&1; then
-    name=ashlar
-    install -D -m 0644 -t "$stage/usr/lib/systemd/system" "$here"/systemd/*.service
-    install -m 0755 "$here"/debian/{postinst,prerm,postrm} "$stage/DEBIAN/"
-    build $name "$stage" <<CONTROL
+if [ "$name" = ashlar ]; then
+    install -m 0755 "$here"/hooks/{postinst,prerm,postrm} "$stage/DEBIAN/"
+    build "$name" "$stage" <<CONTROL
 Section: admin
 Depends: $libraries, passwd
 Recommends: fuse3, libgssapi-krb5-2
@@ -55,9 +52,7 @@ Description: distributed file and object store
  blocks on datanodes. This package has all servers and all client commands.
 CONTROL
 else
-    name=ashlar-client
-    mv "$stage/usr/share/doc/ashlar" "$stage/usr/share/doc/$name"
-    build $name "$stage" <<CONTROL
+    build "$name" "$stage" <<CONTROL
 Section: admin
 Depends: $libraries
 Recommends: fuse3
@@ -69,10 +64,10 @@ fi
 
 [ -e "$binary.debug" ] || exit 0
 install -D -m 0644 "$binary.debug" "$work/symbols/usr/lib/debug/usr/bin/ashlar.debug"
-build $name-dbgsym "$work/symbols" <<CONTROL
+build "$name-dbgsym" "$work/symbols" <<CONTROL
 Section: debug
 Depends: $name (= $version)
-Conflicts: $([ $name = ashlar ] && echo ashlar-client-dbgsym || echo ashlar-dbgsym)
+Conflicts: $([ "$name" = ashlar ] && echo ashlar-client-dbgsym || echo ashlar-dbgsym)
 Description: debug information of $name
  Lets gdb, perf and addr2line name the functions and lines of the program.
 CONTROL

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# stage.sh BINARY PREFIX: installs the stripped program, its manual pages, completions and documentation below a prefix.
+# stage.sh BINARY PREFIX: installs the stripped program, its manual pages, completions, documentation and licences below a
+# prefix, and prints the name of its package: `ashlar`, or `ashlar-client` for a program without servers.
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
 binary=${1:?BINARY is missing}
@@ -15,8 +16,10 @@ if [ -z "${ASHLAR_TEST_PACKAGE:-}" ] && [[ $(readelf --string-dump=.comment "$bi
     exit 1
 fi
 
+name=ashlar
+"$binary" namenode --help >/dev/null 2>&1 || name=ashlar-client
 share=$prefix/share
-mkdir -p "$prefix/bin" "$share"/{bash-completion/completions,zsh/vendor-completions,fish/vendor_completions.d,man/man1,doc/ashlar}
+mkdir -p "$prefix/bin" "$share"/{bash-completion/completions,zsh/vendor-completions,fish/vendor_completions.d,man/man1,doc/$name}
 objcopy --strip-unneeded "$binary" "$prefix/bin/ashlar"
 chmod 0755 "$prefix/bin/ashlar"
 "$binary" completions bash >"$share/bash-completion/completions/ashlar"
@@ -24,5 +27,7 @@ chmod 0755 "$prefix/bin/ashlar"
 "$binary" completions fish >"$share/fish/vendor_completions.d/ashlar.fish"
 "$binary" man "$share/man/man1" >/dev/null
 gzip -9n "$share"/man/man1/*.1
-gzip -9n <"$root/CHANGELOG.md" >"$share/doc/ashlar/CHANGELOG.md.gz"
-cp -r --no-preserve=mode "$root/packaging/debian/copyright" "$root/docs/operations" "$share/doc/ashlar/"
+gzip -9n <"$root/CHANGELOG.md" >"$share/doc/$name/CHANGELOG.md.gz"
+cp -r --no-preserve=mode "$root/docs/operations" "$share/doc/$name/"
+"$root/packaging/notices.py" $name "$share/doc/$name"
+echo $name

@@ -8,8 +8,7 @@ out=${2:?DIRECTORY is missing}
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 name=ashlar-$("$binary" --version | cut -d' ' -f2)-linux-$(uname -m)
-"$here/stage.sh" "$binary" "$work/$name"
-install -m 0644 "$here/../LICENSE" "$work/$name/share/doc/ashlar/"
+"$here/stage.sh" "$binary" "$work/$name" >/dev/null
 mkdir -p "$out"
 tar --create --gzip --owner=0 --group=0 --numeric-owner --sort=name --file "$out/$name.tar.gz" --directory "$work" "$name"
 echo "$out/$name.tar.gz"

@@ -4,7 +4,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 files() { git ls-files --cached --others --exclude-standard -- "$@"; }
-mapfile -t shell < <(files '*.sh' 'packaging/debian/p*')
+mapfile -t shell < <(files '*.sh' 'packaging/hooks/*')
 mapfile -t python < <(files '*.py')
 # pytest's files have no types, and the Python package is checked by its own tests, where its dependencies are installed.
 mapfile -t typed < <(files '*.py' ':!*/test_*.py' ':!*/conftest.py' ':!bindings/python')

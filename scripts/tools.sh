@@ -253,8 +253,9 @@ install_packaging_tests() { scripts/packages.sh openssl python3-grpcio python3-p
 # A clean Debian with systemd, a container runtime, and the control plane of Kubernetes.
 install_kubernetes() {
     install_packaging_tests
-    scripts/packages.sh buildah debootstrap dpkg-dev runc systemd-container
-    optional once debian_root debian systemd sudo curl fuse3 jq libgssapi-krb5-2 openssl
+    scripts/packages.sh buildah debootstrap dpkg-dev python3-venv rpm runc systemd-container
+    once from_pypi cyclonedx 'cyclonedx-python-lib[json-validation]==11.14.0'
+    optional once debian_root debian systemd sudo curl fuse3 jq libgssapi-krb5-2 openssl rpm
     optional once conda_environment kubernetes kubernetes-{server,client}=1.34.3 kubernetes-helm=4.2.0 etcd=3.4.16 docker-compose=5.5.1
 }
 

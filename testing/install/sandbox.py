@@ -77,9 +77,8 @@ def build_image(directory: Path) -> tuple[Path, dict[str, Any]]:
     run(*buildah, "add", base, TOOLS / "debian", "/")
     run(*buildah, "config", "--env", "PATH=/usr/local/bin:/usr/sbin:/usr/bin", base)
     run(*buildah, "commit", "--quiet", base, "base")
-    (program := directory / "program/bin").mkdir(parents=True)
-    run("objcopy", "--strip-unneeded", ASHLAR, program / "ashlar")
-    options = ["--isolation=chroot", "--pull-never", "--build-arg=BASE=localhost/base", f"--build-context=program={program.parent}"]
+    run(CHECKOUT / "packaging/stage.sh", ASHLAR, program := directory / "program")
+    options = ["--isolation=chroot", "--pull-never", "--build-arg=BASE=localhost/base", f"--build-context=program={program}"]
     run(*buildah, "build", *options, "--file=packaging/Dockerfile", "--tag=ashlar", ".", cwd=CHECKOUT)
     configuration = json.loads(run(*buildah, "inspect", "--type=image", "ashlar"))["OCIv1"]["config"]
     return Path(run(*buildah, "mount", run(*buildah, "from", "--pull-never", "ashlar").strip()).strip()), configuration

@@ -1,5 +1,6 @@
 """Follows docs/operations/install.md in a clean Debian system with systemd. ASHLAR_DIST names the output of `make dist`, to test that."""
 
+import json
 import os
 import shutil
 import time
@@ -14,6 +15,15 @@ from harness.releases import LAST_RELEASE, released_program
 PAGE = "docs/operations/install.md"
 # Packing is not what is tested, and takes long.
 os.environ["DPKG_DEB_COMPRESSOR_TYPE"] = "none"
+UNCOMPRESSED_RPM = "--define=_binary_payload w.ufdio"
+# Debian has no dnf, and its libraries are not in the database of rpm.
+DNF_AS_RPM = {"dnf install --assumeyes": "rpm --upgrade --nodeps", "dnf remove --assumeyes": "rpm --erase"}
+VALIDATE_BILL = """
+import sys
+from cyclonedx.schema import SchemaVersion
+from cyclonedx.validation.json import JsonStrictValidator
+sys.exit(JsonStrictValidator(SchemaVersion.V1_6).validate_str(sys.stdin.read()))
+"""
 
 
 @pytest.fixture(scope="module")
@@ -25,6 +35,7 @@ def dist(tmp_path_factory):
     directory = tmp_path_factory.mktemp("dist")
     for script in ("deb.sh", "tar.sh"):
         run(CHECKOUT / "packaging" / script, ASHLAR, directory)
+    run(CHECKOUT / "packaging/rpm.sh", ASHLAR, directory, UNCOMPRESSED_RPM)
     return directory
 
 
@@ -54,6 +65,11 @@ class Machine:
 
     def follow(self, heading):
         return "".join(self.shell(block) for block in blocks(PAGE, heading))
+
+    def shell_with_rpm(self, script):
+        for command, replacement in DNF_AS_RPM.items():
+            script = script.replace(command, replacement)
+        return self.shell(script)
 
 
 @pytest.fixture
@@ -98,6 +114,51 @@ def test_upgrade_from_the_last_release_keeps_data_and_running_servers(machine, t
         machine.follow("Upgrade")
         assert machine.shell(processes) != before
         machine.shell("sudo ashlar fs cat /large | cmp - large")
+
+
+def test_rpm_is_installed_upgraded_and_removed_with_its_data_kept(machine):
+    install, remove = blocks(PAGE, "RPM")
+    run(CHECKOUT / "packaging/rpm.sh", ASHLAR, machine.root / "newer", UNCOMPRESSED_RPM, "--define=package_release 2")
+    with machine.booted():
+        machine.shell_with_rpm(install)
+        assert machine.follow("A cluster on one host").endswith("hello\n")
+        machine.shell('head -c 3M /dev/urandom >large && ashlar fs put large "/home/$USER/" && sudo rpm --verify --nodeps ashlar')
+        assert "libc.so.6(GLIBC_2." in machine.shell("sudo rpm --query --requires ashlar")
+        processes = "sudo systemctl show --property=MainPID 'ashlar-*' | sort"
+        before = machine.shell(processes)
+        assert "until you restart them" in machine.shell_with_rpm(f"cd /newer\n{install}")
+        assert machine.shell("sudo rpm --query --queryformat '%{RELEASE}' ashlar") == "2"
+        assert machine.shell(processes) == before
+    with machine.booted():
+        machine.shell('ashlar fs cat "/home/$USER/large" | cmp - large')
+        assert "/var/lib/ashlar is not empty, and was kept" in machine.shell_with_rpm(remove)
+        assert machine.shell("sudo systemctl list-units --no-legend --state=active 'ashlar*'; find /etc /usr -name '*ashlar*' 2>/dev/null || :") == ""
+        machine.shell_with_rpm(install)
+        machine.shell("sudo systemctl start ashlar-namenode@nn1 ashlar-datanode@dn1 && sudo ashlar admin wait")
+        machine.shell('ashlar fs cat "/home/$USER/large" | cmp - large')
+
+
+def test_each_package_has_its_licences_and_a_valid_bill_of_materials(dist, tmp_path):
+    unpackers = {
+        ".deb": 'dpkg-deb --extract "$0" .',
+        ".rpm": 'rpm2archive -n - <"$0" | tar -x',
+        ".gz": 'tar -xf "$0"',
+        ".whl": 'python3 -m zipfile --extract "$0" .',
+    }
+    packages = [path for path in dist.glob("ashlar*") if "dbgsym" not in path.name]
+    assert len(packages) >= 3
+    for package in packages:
+        (root := tmp_path / package.name).mkdir()
+        run("sh", "-ec", unpackers[package.suffix], package, cwd=root)
+        [licence], [others], [bill] = (list(root.rglob(name)) for name in ("LICENSE", "THIRD-PARTY-LICENSES", "sbom.cdx.json"))
+        assert licence.read_text() == (CHECKOUT / "LICENSE").read_text()
+        run(TOOLS / "cyclonedx/bin/python", "-c", VALIDATE_BILL, stdin=bill.read_text())
+        document, texts = json.loads(bill.read_text()), others.read_text()
+        assert all(f"\n{component['name']} {component['version']} (" in texts for component in document["components"])
+        names = {component["name"] for component in document["components"]}
+        assert {"rust-std", "tokio"} <= names and "proptest" not in names
+        assert ("rocksdb" in names) == (document["metadata"]["component"]["name"] == "ashlar"), package
+        shutil.rmtree(root)
 
 
 def test_archive_needs_no_root(machine):
