@@ -66,7 +66,7 @@ dist: ## build all packages and archives in an empty dist/, with their checksums
 wheel: ## build the Python package in dist/
 	@scripts/setup.sh client
 	@scripts/claim-target.sh
-	@scripts/wheel.sh dist --release
+	@packaging/wheel.sh dist
 
 demo: build ## start a cluster, store a real tree, kill a leader and a datanode, compare every byte
 	@ASHLAR="$(optimized_binary)" scripts/demo.sh

@@ -176,6 +176,20 @@ install_maturin() {
     once from_pypi maturin maturin==1.17.3
 }
 
+# The compilers of packages, with the oldest C library that these support.
+install_toolchain() {
+    local platform
+    platform=linux-$(uname -m | sed s/x86_64/64/)
+    once conda_environment toolchain "gxx_impl_$platform=16.2.0" "sysroot_$platform=2.28"
+    # Without the shared C++ library, the linker takes the static one.
+    find "$tools/toolchain" -name libstdc++.so -delete
+}
+
+install_wheel() {
+    install_maturin
+    once from_pypi wheel auditwheel==6.8.2 wheel==0.48.0
+}
+
 # The tools that use the Python package. The tests install its wheel into an environment of their own.
 install_python() {
     install_maturin
