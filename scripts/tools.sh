@@ -406,4 +406,22 @@ install_cookbook_pyarrow() {
 # Debian's revision is left open: the archive keeps only the latest one.
 install_cookbook_rclone() { once from_debian cookbook-rclone 'rclone=1.60.1*'; }
 
+# The S3 connector has no build for Python 3.15.
+install_torch() {
+    once conda_environment python-3.14 python=3.14
+    PATH=$tools/python-3.14/bin:$PATH once from_pypi torch torch==2.16.0 numpy==2.6.0 fsspec==2026.9.0 's3torchconnector[dcp]==1.5.0' \
+        transformers==5.27.1 huggingface_hub==2.10.0 safetensors==0.8.0
+}
+
+install_cookbook_pytorch() { install_torch; }
+
+install_cookbook_transformers() { install_torch; }
+
+install_cookbook_restic() {
+    scripts/packages.sh attr
+    once conda_environment cookbook-restic restic=0.18.1
+}
+
+install_cookbook_zones() { scripts/packages.sh iproute2 jq; }
+
 for name in "$@"; do "install_$name"; done

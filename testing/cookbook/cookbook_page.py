@@ -67,13 +67,19 @@ def select_recipes(requested: list[str]) -> list[str]:
     return requested or known
 
 
+def installer_text(name: str) -> str:
+    """Returns an installer, followed by those that it calls."""
+    [text] = re.findall(rf"^install_{name}\(\) {{(?: [^\n]*|\n.*?\n)}}$", INSTALLER.read_text(), re.MULTILINE | re.DOTALL)
+    return text + "".join(map(installer_text, re.findall(r"\sinstall_(\w+)", text)))
+
+
 def check_versions(recipe: str, introduction: str) -> None:
-    """Checks that the versions before a recipe's first block are pinned by its installer, or by that of the S3A jars."""
-    installers = re.findall(rf"^install_(?:cookbook_{recipe}|s3a)\(\) {{(?: [^\n]*|.*?\n)}}$", INSTALLER.read_text(), re.MULTILINE | re.DOTALL)
+    """Checks that the versions before a recipe's first block are pinned by its installer."""
+    pinned = set(VERSION.findall(installer_text(f"cookbook_{recipe}")))
     stated = set(VERSION.findall(introduction))
-    if not stated:
+    if pinned and not stated:
         raise RecipeError(f"{recipe} does not state the version that it is tested with")
-    if unpinned := stated - set(VERSION.findall("".join(installers))):
+    if unpinned := stated - pinned:
         raise RecipeError(f"{recipe} states version {', '.join(sorted(unpinned))}, which {INSTALLER.name} does not install")
 
 
