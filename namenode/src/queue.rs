@@ -26,6 +26,23 @@ pub(crate) struct Receiver<T> {
 /// The threads that wait for a message, with the most recent one last.
 type ParkedThreads = Arc<Mutex<Vec<Thread>>>;
 
+/// Lets a thread be woken for the messages of a channel while it is parked for another reason.
+#[derive(Clone)]
+pub(crate) struct WakeList(ParkedThreads);
+
+impl WakeList {
+    /// Runs `wait`, which may park the thread. Also returns whether a sender has chosen this thread for a message. No other thread was
+    /// then woken, so the caller must receive the message or send another one.
+    pub(crate) fn listen<R>(&self, wait: impl FnOnce() -> R) -> (R, bool) {
+        let current = thread::current();
+        let id = current.id();
+        self.0.lock().push(current);
+        let result = wait();
+        let was_listed = self.0.lock().extract_if(.., |thread| thread.id() == id).count() > 0;
+        (result, !was_listed)
+    }
+}
+
 /// Wakes one receiver for each message, and all of them when the last sender is dropped.
 struct ReceiverWaker(ParkedThreads);
 
@@ -78,6 +95,10 @@ impl<T> Sender<T> {
         self.waker.wake_one();
         Ok(())
     }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.channel.is_empty()
+    }
 }
 
 impl<T> Receiver<T> {
@@ -91,6 +112,31 @@ impl<T> Receiver<T> {
 
     pub(crate) fn recv_timeout(&self, timeout: Duration) -> Result<T, RecvTimeoutError> {
         self.recv_until(Instant::now().checked_add(timeout))
+    }
+
+    /// Waits for a message, but fails with [`TryRecvError::Empty`] if the thread is unparked without one.
+    pub(crate) fn recv_until_unparked(&self) -> Result<T, TryRecvError> {
+        let receive = || match self.try_recv() {
+            Err(TryRecvError::Empty) => {
+                thread::park();
+                self.try_recv()
+            }
+            result => result,
+        };
+        self.wake_list().listen(receive).0
+    }
+
+    /// Waits until a message is queued, and leaves it there. It may return early.
+    pub(crate) fn wait(&self, timeout: Duration) {
+        self.wake_list().listen(|| {
+            if self.channel.is_empty() {
+                thread::park_timeout(timeout);
+            }
+        });
+    }
+
+    pub(crate) fn wake_list(&self) -> WakeList {
+        WakeList(Arc::clone(&self.parked))
     }
 
     fn recv_until(&self, deadline: Option<Instant>) -> Result<T, RecvTimeoutError> {
@@ -156,6 +202,22 @@ mod tests {
         sender.send(4).expect("the channel has capacity");
         drop((sender, receiver));
         assert_eq!(queue.depth(), 0, "a dropped channel is empty");
+    }
+
+    #[test]
+    fn listener_is_woken_for_a_message_that_it_leaves_queued() {
+        let (sender, receiver) = unbounded(&Arc::default());
+        let (_idle_sender, idle) = unbounded::<()>(&Arc::default());
+        let list = receiver.wake_list();
+        assert_eq!(list.listen(|| ()), ((), false));
+        let send_and_wait = || {
+            sender.send(1).expect("the channel is open");
+            idle.recv_until_unparked()
+        };
+        assert_eq!(list.listen(send_and_wait), (Err(TryRecvError::Empty), true));
+        receiver.wait(Duration::MAX);
+        assert_eq!(receiver.recv_until_unparked(), Ok(1));
+        assert!(receiver.parked.lock().is_empty() && idle.parked.lock().is_empty());
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //!
 //! The *raft thread* drives the core and does no IO; the *log thread* writes and syncs; the *apply thread* executes
 //! committed entries. Each stage batches: requests into an entry, entries into a sync, and entries into a write of the
-//! store.
+//! store. While the log thread has nothing to write, it [drives the core](shared_driver) too.
 //!
 //! This module upholds the invariants of the core as follows, cited by tests and comments:
 //! 1. The log thread sends the messages of a write after it is synced.
@@ -17,7 +17,10 @@ mod apply;
 mod driver;
 mod engine;
 mod log_files;
+mod log_task;
+mod log_zeros;
 mod outbox;
+mod shared_driver;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -441,7 +444,7 @@ impl RaftThreads {
         let cluster = cluster.map_err(|error| StoreError::Rocks { action: "read", reason: error.to_string() })?;
         progress.formatted.store(cluster.is_some(), Ordering::Release);
 
-        let (log_sender, log_receiver) = queue::bounded(writer::QUEUE_CAPACITY, &metrics.queues.log);
+        let (log_sender, log_receiver) = queue::bounded(log_task::QUEUE_CAPACITY, &metrics.queues.log);
         let (apply_sender, apply_receiver) = queue::bounded(apply::QUEUE_CAPACITY, &metrics.queues.apply);
         let (flush_sender, flush_receiver) = crossbeam_channel::bounded(1);
         let (leadership_sender, leadership) = watch::channel(Leadership::default());
@@ -476,6 +479,8 @@ impl RaftThreads {
             },
             progress.clone(),
         )?;
+        let input_listeners = driver.channels().inputs.wake_list();
+        let driver = shared_driver::RaftThread::new(driver);
         let (watchdog_guard, running) = crossbeam_channel::bounded(0);
         let watchdog = watchdog::DiskWatchdog {
             disk: disk.clone(),
@@ -491,6 +496,8 @@ impl RaftThreads {
             outbox,
             progress: progress.clone(),
             wake: inbox.sender.clone(),
+            driver: driver.lend_driver(),
+            input_listeners,
             disk: disk.clone(),
             failures: failures.clone(),
         };
@@ -529,7 +536,7 @@ impl RaftThreads {
     fn spawn(
         &mut self,
         failures: &FailureReporter,
-        driver: driver::RaftDriver,
+        driver: shared_driver::RaftThread,
         writer: writer::LogWriter,
         applier: apply::Applier,
         flusher: apply::Flusher,

@@ -1,4 +1,4 @@
-//! The raft thread: feeds inputs to the core, and dispatches its outputs to the other threads.
+//! Feeds inputs to the core, and dispatches its outputs to the threads. [`super::shared_driver`] decides which thread does so.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use consensus::{
     AppliedState, Core, CoreOutput, LogStore, Manifest, MembershipChange, Proposal, ReadPermit, StageProgress,
 };
-use crossbeam_channel::RecvTimeoutError;
+use crossbeam_channel::TryRecvError;
 use namespace::command::{Command, Format, Request, SetLevel};
 use nonpoison::Mutex;
 use protobuf::Message as _;
@@ -17,9 +17,9 @@ use tracing::{info, warn};
 use types::{ClusterId, ClusterLevel};
 
 use super::apply::ApplyTask;
+use super::log_task::{self, LogTask};
 use super::snapshot::{SnapshotExports, SnapshotFetch};
 use super::watchdog::DiskActivity;
-use super::writer::LogTask;
 use super::{
     ChangeCallback, ChangeFailure, EntryRequests, Leadership, Outbox, ProposalCallback, RaftError, RaftInput,
     RaftMemberConfig, ReadCallback,
@@ -35,8 +35,34 @@ use crate::queue::{Receiver, Sender};
 const STATE_PER_LOG: u64 = 20;
 /// The interval at which changed addresses of members are recorded.
 const ADDRESS_CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// The maximum number of inputs handled before the core advances.
-const MAX_INPUTS_PER_STEP: usize = 1024;
+
+/// The thread that runs a step.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum DrivingThread {
+    Raft,
+    /// It must never wait for itself.
+    Log,
+}
+
+impl DrivingThread {
+    /// Returns the maximum number of inputs that are handled before the core advances.
+    const fn max_inputs(self) -> usize {
+        match self {
+            Self::Raft => 1024,
+            // Each input may queue a task for the log, and the core adds a few.
+            Self::Log => log_task::QUEUE_CAPACITY / 4,
+        }
+    }
+}
+
+/// The reason why a step has not reached its end.
+#[derive(Debug)]
+pub(super) enum StepInterruption {
+    /// The next output waits for the log thread. The raft thread must run the next step, which continues with that output.
+    NeedsRaftThread,
+    Stopped,
+    Failed(String),
+}
 
 pub(super) struct DriverChannels {
     pub(super) inputs: Receiver<RaftInput>,
@@ -63,7 +89,7 @@ pub(super) struct RaftDriver {
     next_address_check: Duration,
     /// The applied index that the core was last given.
     applied: u64,
-    /// A buffer for outputs, empty between iterations and kept to reuse its allocation.
+    /// The outputs that the log thread has left to the raft thread. Otherwise it is empty between steps, and keeps its allocation.
     outputs: Vec<CoreOutput<ProposalCallback, ReadCallback>>,
 }
 
@@ -116,64 +142,69 @@ impl RaftDriver {
         })
     }
 
-    pub(super) fn run(mut self) -> Result<(), String> {
-        let result = self.drive();
-        self.core.refuse_all();
-        // This delivers the refusals. An error only means that another thread has stopped.
-        let _ = self.dispatch_outputs();
-        self.publish_permit(None);
-        self.channels.leadership.send_replace(Leadership::default());
-        result
-    }
-
-    fn drive(&mut self) -> Result<(), String> {
-        while self.receive_inputs() {
-            self.advance();
-            if self.core.format_due() {
-                self.format();
-                self.advance();
-            }
-            self.dispatch_outputs()?;
-            self.publish_leadership();
+    /// Handles the queued inputs, advances the core and dispatches its outputs. For the log thread, its queue must be empty.
+    pub(super) fn step(&mut self, thread: DrivingThread) -> Result<(), StepInterruption> {
+        if !self.outputs.is_empty() {
+            self.dispatch_outputs(thread)?;
         }
+        self.receive_inputs(thread.max_inputs())?;
+        self.advance();
+        if self.core.format_due() {
+            self.format();
+            self.advance();
+        }
+        self.dispatch_outputs(thread)?;
+        self.publish_leadership();
         Ok(())
     }
 
-    /// Handles the queued inputs, waiting for the first one until the core's next deadline. Returns `false` if the
-    /// thread must stop.
-    fn receive_inputs(&mut self) -> bool {
-        let mut next = match self.channels.inputs.recv_timeout(self.prepare_to_sleep()) {
-            Ok(input) => Some(input),
-            Err(RecvTimeoutError::Timeout) => None,
-            Err(RecvTimeoutError::Disconnected) => return false,
-        };
-        let mut count = 0;
-        while let Some(input) = next {
-            if !self.handle_input(input) {
-                return false;
-            }
-            count += 1;
-            next = if count < MAX_INPUTS_PER_STEP { self.channels.inputs.try_recv().ok() } else { None };
-        }
-        true
+    /// Refuses all pending requests. It must be called on the raft thread, after the last step.
+    pub(super) fn stop(&mut self) {
+        self.core.refuse_all();
+        // This delivers the refusals. An error only means that another thread has stopped.
+        let _ = self.dispatch_outputs(DrivingThread::Raft);
+        self.publish_permit(None);
+        self.channels.leadership.send_replace(Leadership::default());
     }
 
-    /// Requests a wake-up from the apply thread if the core needs one, and returns how long this thread may sleep.
-    fn prepare_to_sleep(&self) -> Duration {
+    /// Returns the time of the next step without an input. If the core waits for the apply thread, this requests a wake-up from it.
+    pub(super) fn next_deadline(&self) -> Duration {
         if self.core.awaits_apply() {
             self.progress.wake_on_apply.swap(true, Ordering::AcqRel);
             if self.progress.applied.get() > self.applied {
                 return Duration::ZERO;
             }
         }
-        self.core.deadline().saturating_sub(self.clock.now())
+        self.core.deadline()
+    }
+
+    pub(super) fn now(&self) -> Duration {
+        self.clock.now()
+    }
+
+    pub(super) const fn channels(&self) -> &DriverChannels {
+        &self.channels
+    }
+
+    fn receive_inputs(&mut self, limit: usize) -> Result<(), StepInterruption> {
+        for _ in 0..limit {
+            let is_running = match self.channels.inputs.try_recv() {
+                Ok(input) => self.handle_input(input),
+                Err(TryRecvError::Empty) => break,
+                Err(TryRecvError::Disconnected) => false,
+            };
+            if !is_running {
+                return Err(StepInterruption::Stopped);
+            }
+        }
+        Ok(())
     }
 
     fn handle_input(&mut self, input: RaftInput) -> bool {
         match input {
             RaftInput::Messages(messages) => {
                 let now = self.clock.now();
-                messages.iter().for_each(|bytes| self.step(now, bytes));
+                messages.iter().for_each(|bytes| self.receive_message(now, bytes));
             }
             RaftInput::Proposal(proposal) => self.core.submit(proposal),
             RaftInput::Read(callback) => self.core.read(callback),
@@ -195,7 +226,7 @@ impl RaftDriver {
         true
     }
 
-    fn step(&mut self, now: Duration, bytes: &[u8]) {
+    fn receive_message(&mut self, now: Duration, bytes: &[u8]) {
         match Message::parse_from_bytes(bytes) {
             Ok(message) => self.core.step(now, message),
             Err(error) => warn!(%error, "cannot decode a raft message"),
@@ -262,15 +293,19 @@ impl RaftDriver {
     }
 
     /// Dispatches all outputs in order (invariant 4 of the core).
-    fn dispatch_outputs(&mut self) -> Result<(), String> {
+    fn dispatch_outputs(&mut self, thread: DrivingThread) -> Result<(), StepInterruption> {
         let mut outputs = std::mem::take(&mut self.outputs);
         loop {
             self.core.take_outputs(&mut outputs);
             if outputs.is_empty() {
                 break;
             }
+            if thread == DrivingThread::Log && outputs.iter().any(|output| matches!(output, CoreOutput::Install(_))) {
+                self.outputs = outputs;
+                return Err(StepInterruption::NeedsRaftThread);
+            }
             for output in outputs.drain(..) {
-                self.dispatch(output)?;
+                self.dispatch(output).map_err(StepInterruption::Failed)?;
             }
         }
         self.outputs = outputs;

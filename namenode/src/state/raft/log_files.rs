@@ -12,6 +12,8 @@ use std::sync::{Arc, OnceLock};
 use raft_engine::env::{DefaultFileSystem, FileSystem, Handle, Permission};
 use rustix::fs::{Advice, fadvise};
 
+use super::log_zeros::ZeroFillingWriter;
+
 /// Syncs the newest file of each of the engine's queues, and drops it from the page cache. The engine has synced all
 /// earlier ones.
 ///
@@ -62,7 +64,7 @@ impl<F> GuardedFileSystem<F> {
 impl<F: FileSystem> FileSystem for GuardedFileSystem<F> {
     type Handle = GuardedFile<Arc<F::Handle>>;
     type Reader = GuardedFile<F::Reader>;
-    type Writer = F::Writer;
+    type Writer = ZeroFillingWriter<F::Writer>;
 
     fn create<P: AsRef<Path>>(&self, path: P) -> io::Result<Self::Handle> {
         Ok(self.guard(Arc::new(self.inner.create(path)?)))
@@ -85,7 +87,7 @@ impl<F: FileSystem> FileSystem for GuardedFileSystem<F> {
     }
 
     fn new_writer(&self, handle: Arc<Self::Handle>) -> io::Result<Self::Writer> {
-        self.inner.new_writer(handle.inner.clone())
+        Ok(ZeroFillingWriter::new(self.inner.new_writer(handle.inner.clone())?))
     }
 }
 

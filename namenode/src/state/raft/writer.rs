@@ -3,35 +3,19 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use consensus::{LogError, LogStore, LogWrite, LogWriteBatch};
-use crossbeam_channel::Sender as SignalSender;
+use consensus::{LogError, LogStore, LogWriteBatch};
+use crossbeam_channel::TryRecvError;
 
+use super::log_task::LogTask;
+use super::shared_driver::DriverLoan;
 use super::watchdog::DiskActivity;
 use super::{Outbox, RaftInput};
 use crate::member::failure::FailureReporter;
 use crate::member::progress::RaftProgress;
-use crate::queue::{Receiver, Sender};
+use crate::queue::{Receiver, Sender, WakeList};
 
-/// The capacity of the log queue. It fills only if the disk has stalled; the raft thread then blocks, and the other
-/// members elect a new leader.
-pub(super) const QUEUE_CAPACITY: usize = 1024;
 /// The bytes of entries at which no more writes are merged.
 const MERGE_BYTES: usize = 16 << 20;
-
-pub(super) enum LogTask {
-    Write(LogWrite),
-    Truncate {
-        index: u64,
-        term: u64,
-    },
-    /// Erases the discarded entries if these include `index`, and then signals. Otherwise it drops the sender.
-    Erase {
-        index: u64,
-        erased: tokio::sync::oneshot::Sender<()>,
-    },
-    /// Signals when all earlier tasks are done.
-    Barrier(SignalSender<()>),
-}
 
 pub(super) struct LogWriter {
     pub(super) tasks: Receiver<LogTask>,
@@ -39,25 +23,52 @@ pub(super) struct LogWriter {
     pub(super) outbox: Arc<Outbox>,
     pub(super) progress: Arc<RaftProgress>,
     pub(super) wake: Sender<RaftInput>,
+    pub(super) driver: DriverLoan,
+    /// The threads that are woken for the inputs of the driver.
+    pub(super) input_listeners: WakeList,
     pub(super) disk: Arc<DiskActivity>,
     pub(super) failures: FailureReporter,
 }
 
 impl LogWriter {
     pub(super) fn run(self) -> Result<(), String> {
-        while let Ok(task) = self.tasks.recv() {
+        while let Some(task) = self.next_task() {
             let mut task = Some(task);
             let mut batch = LogWriteBatch::default();
             while let Some(LogTask::Write(write)) = task {
                 batch.add(write);
                 task = if batch.bytes < MERGE_BYTES { self.tasks.try_recv().ok() } else { None };
             }
-            self.write(batch);
+            if batch.number != 0 {
+                self.write(batch);
+                self.drive(task.is_none());
+            }
             if let Some(Err(error)) = task.map(|task| self.maintain(task)) {
                 self.failures.abort("log thread", error);
             }
         }
         Ok(())
+    }
+
+    /// Waits for a task, and meanwhile handles the inputs for which this thread is woken. Returns `None` if the raft thread has ended.
+    fn next_task(&self) -> Option<LogTask> {
+        loop {
+            let (task, has_input) = self.input_listeners.listen(|| self.tasks.recv_until_unparked());
+            if has_input {
+                self.drive(task.is_err());
+            }
+            if !matches!(task, Err(TryRecvError::Empty)) {
+                return task.ok();
+            }
+        }
+    }
+
+    /// Lets the core advance: on this thread if it is idle, and otherwise on the raft thread.
+    fn drive(&self, is_idle: bool) {
+        if !(is_idle && self.driver.try_step()) {
+            // If the inbox is full, the raft thread is awake anyway.
+            let _ = self.wake.try_send(RaftInput::Wake);
+        }
     }
 
     /// Runs the task that has ended a batch of writes. A sender fails if its caller has ended.
@@ -83,9 +94,6 @@ impl LogWriter {
     }
 
     fn write(&self, batch: LogWriteBatch) {
-        if batch.number == 0 {
-            return;
-        }
         if batch.sync {
             let entries = batch.append.entries.len() as u64;
             let write = self.disk.log.begin();
@@ -105,7 +113,5 @@ impl LogWriter {
         self.progress.written.raise(batch.number);
         // These messages may only be sent after the sync (invariant 1 of the core).
         self.outbox.send(batch.messages);
-        // If the inbox is full, the raft thread is awake anyway.
-        let _ = self.wake.try_send(RaftInput::Wake);
     }
 }

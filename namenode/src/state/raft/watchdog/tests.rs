@@ -9,7 +9,8 @@ use raft::eraftpb::Entry;
 use super::*;
 use crate::member::progress::RaftProgress;
 use crate::queue::{self, Sender};
-use crate::state::raft::writer::{LogTask, LogWriter};
+use crate::state::raft::log_task::LogTask;
+use crate::state::raft::writer::LogWriter;
 use crate::state::raft::{Inbox, Outbox};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -86,6 +87,8 @@ impl WatchdogFixture {
             outbox: Arc::new(outbox),
             progress: progress.clone(),
             wake: inbox.sender(),
+            driver: Default::default(),
+            input_listeners: inbox.receiver.wake_list(),
             disk: disk.clone(),
             failures: FailureReporter::new(),
         };
