@@ -17,7 +17,9 @@ pub const MAX_WRITE: u32 = 1 << 20;
 const TARGET_COMMIT: usize = 4 << 20;
 /// A write that is no longer than this ends its call. The kernel splits at page boundaries, so the first write of a long call is
 /// shorter than the maximum by the offset of its data in a page.
-const MAX_FINAL_WRITE: usize = MAX_WRITE as usize - 4096;
+const MAX_FINAL_WRITE: usize = MAX_WRITE as usize - MAX_PAGE;
+/// The largest page of a kernel on this architecture.
+const MAX_PAGE: usize = if cfg!(target_arch = "x86_64") { 4 << 10 } else { 64 << 10 };
 /// The longest call that is appended in one piece.
 const MAX_ATOMIC_CALL: usize = 64 << 20;
 /// The wait for the next write of a split call. It arrives immediately, unless the program is stopped or memory runs
@@ -162,6 +164,13 @@ mod tests {
             appends.push(&longest, WriteOrigin::default());
         }
         assert!(appends.continuation_wait().is_none(), "the size of a call is limited");
+    }
+
+    #[test]
+    fn call_continues_after_a_first_write_that_begins_at_the_end_of_a_page() {
+        let mut appends = AppendBuffer::default();
+        appends.push(&vec![7; MAX_WRITE as usize - (MAX_PAGE - 1)], WriteOrigin::default());
+        assert!(appends.continuation_wait().is_some());
     }
 
     #[test]

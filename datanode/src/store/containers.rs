@@ -156,7 +156,12 @@ impl Containers {
         if let Some(IndexEntry { location, .. }) = self.entry(block, generation)
             && let Ok(file) = self.files.open(location.container)
         {
-            let _ = fadvise(file, location.offset.into(), location.size().try_into().ok(), Advice::DontNeed);
+            // The kernel keeps a page that is only partly in the range, and the pages of arm64 can have 64 KiB.
+            const MAX_PAGE: u64 = 64 << 10;
+            let offset = u64::from(location.offset);
+            let start = offset - offset % MAX_PAGE;
+            let end = (offset + location.size()).next_multiple_of(MAX_PAGE);
+            let _ = fadvise(file, start, (end - start).try_into().ok(), Advice::DontNeed);
         }
     }
 
