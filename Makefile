@@ -5,14 +5,12 @@ export CARGO_TARGET_DIR ?= $(HOME)/.cache/ashlar/target
 
 cargo := . scripts/env.sh && cargo
 flags := --locked
-# Targets that need the fastest program set this to nothing.
-quick_profile := --config .cargo/quick-release.toml
-system_compilers := --config .cargo/distribution.toml
 debug_binary := $(CARGO_TARGET_DIR)/debug/ashlar
 optimized_binary := $(CARGO_TARGET_DIR)/release/ashlar
+packaged_binary := $(CARGO_TARGET_DIR)/distribution/$(shell uname -m)-unknown-linux-gnu/release/ashlar
 tiers := test-cli test-cluster test-encryption test-exports test-hdfs test-install test-interfaces test-library test-mount test-nbd test-python test-s3 test-sign-on test-upgrade test-web
 
-.PHONY: help setup run debug build client release deb rpm dist wheel demo bench bench-docs picture docs quick test check test-all test-suites $(tiers) test-cookbook test-long thrash fuzz
+.PHONY: help setup run debug build client release deb rpm dist wheel demo bench bench-docs picture docs quick test check test-all test-suites $(tiers) test-cookbook test-dist test-long thrash fuzz
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
 
@@ -33,34 +31,33 @@ debug: setup ## build an unoptimized binary
 	@$(cargo) build $(flags) --workspace --bin ashlar --examples
 
 build: setup ## build an optimized binary quickly, with the prebuilt RocksDB if there is one
-	@$(cargo) build $(flags) --release -p cli $(quick_profile)
+	@$(cargo) build $(flags) --release -p cli --config .cargo/quick-release.toml
 	@packaging/strip.sh "$(optimized_binary)"
 	@echo "built $(optimized_binary)"
 
 client: ## build an optimized binary with the client commands only; it needs no RocksDB and no C++
 	@scripts/setup.sh client
 	@scripts/claim-target.sh
-	@$(cargo) build $(flags) --release -p cli --no-default-features $(system_compilers)
-	@packaging/strip.sh "$(optimized_binary)"
-	@echo "built $(optimized_binary)"
+	@packaging/build.sh client
 
-release: export ROCKSDB_COMPILE := 1
-release: ## build a binary for distribution, with link-time optimization and the bundled RocksDB
-	@$(MAKE) --no-print-directory build quick_profile='$(system_compilers)'
+release: ## build a binary for distribution: for glibc 2.28, with link-time optimization and the bundled RocksDB
+	@ROCKSDB_COMPILE=1 scripts/setup.sh
+	@scripts/claim-target.sh
+	@packaging/build.sh program
 
 deb: release ## build a Debian package in dist/, and one with its debug information
-	@packaging/deb.sh "$(optimized_binary)" dist
+	@packaging/deb.sh "$(packaged_binary)" dist
 
 rpm: release ## build an RPM in dist/
-	@packaging/rpm.sh "$(optimized_binary)" dist
+	@packaging/rpm.sh "$(packaged_binary)" dist
 
 dist: ## build all packages and archives in an empty dist/, with their checksums
 	@rm -rf dist
 	@$(MAKE) --no-print-directory wheel client
-	@packaging/deb.sh "$(optimized_binary)" dist
-	@packaging/rpm.sh "$(optimized_binary)" dist
+	@packaging/deb.sh "$(packaged_binary)" dist
+	@packaging/rpm.sh "$(packaged_binary)" dist
 	@$(MAKE) --no-print-directory deb rpm
-	@packaging/tar.sh "$(optimized_binary)" dist
+	@packaging/tar.sh "$(packaged_binary)" dist
 	@cd dist && sha256sum ashlar* >SHA256SUMS
 
 wheel: ## build the Python package in dist/
@@ -77,10 +74,9 @@ bench: build ## measure this machine and the store on it
 	"$(optimized_binary)" bench read
 	"$(optimized_binary)" bench meta
 
-bench-docs: wheel ## run the benchmarks (or SUITES) as root, and write their tables into docs/benchmarks/ and the README
-	@$(MAKE) --no-print-directory build quick_profile=
+bench-docs: wheel release ## run the benchmarks (or SUITES) as root, and write their tables into docs/benchmarks/ and the README
 	@scripts/tools.sh bench exports hdfs interfaces
-	@ASHLAR="$(optimized_binary)" scripts/isolate.sh testing/bench/publish.py $(SUITES)
+	@ASHLAR="$(packaged_binary)" scripts/isolate.sh testing/bench/publish.py $(SUITES)
 
 picture: debug ## take the README's picture of the web page
 	@scripts/tools.sh web
@@ -124,6 +120,12 @@ $(tiers): test-%: setup
 
 test-cookbook: setup ## the recipes of docs/cookbook.md, or those in RECIPES
 	@testing/cookbook/run.sh $(RECIPES)
+
+test-dist: ## install the files of `make dist`, and the Python package from git; needs root
+	@scripts/tools.sh actionlint kubernetes python toolchain
+	@ASHLAR="$(packaged_binary)" ASHLAR_DIST=dist scripts/isolate.sh testing/install/run.sh packages
+	@ASHLAR="$(packaged_binary)" ASHLAR_DIST=dist scripts/isolate.sh testing/install/run.sh dist
+	@ASHLAR="$(packaged_binary)" testing/install/from-git.sh
 
 test-long: setup ## hours of thrashing, fuzzing and heavy programs
 	@scripts/test-long.sh

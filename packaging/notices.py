@@ -140,7 +140,12 @@ def standard_library() -> Component:
     return Component("rust-std", version, f"pkg:github/rust-lang/rust@{version}", license, [standard_text(license, "The Rust Project Developers")])
 
 
-def find_components(package: str, target: str) -> tuple[Component, list[Component]]:
+def cxx_library(version: str) -> Component:
+    texts = [standard_text(name, "Free Software Foundation, Inc.") for name in ("GPL-3.0-or-later", "GCC-exception-3.1")]
+    return Component("libstdc++", version, f"pkg:generic/libstdc%2B%2B@{version}", "GPL-3.0-or-later WITH GCC-exception-3.1", texts)
+
+
+def find_components(package: str, target: str, runtimes: list[Component]) -> tuple[Component, list[Component]]:
     """Returns the package, which stands for all crates of the workspace, and the code of others in it."""
     metadata = json.loads(output("cargo", "metadata", "--locked", "--format-version=1", f"--filter-platform={target}"))
     crates = {(crate["name"], crate["version"]): crate for crate in metadata["packages"]}
@@ -149,8 +154,8 @@ def find_components(package: str, target: str) -> tuple[Component, list[Componen
     own_crate = crates[next(iter(graph))]
     root = Component(package, own_crate["version"], f"pkg:generic/{package}@{own_crate['version']}", own_crate["license"], [])
     of_crate = {id: crate_component(crates[id], checksums[id]) if crates[id]["source"] else root for id in graph}
-    components = [standard_library()]
-    root.dependencies.add(components[0].purl)
+    components = list(runtimes)
+    root.dependencies |= {runtime.purl for runtime in runtimes}
     for id, component in of_crate.items():
         component.dependencies |= {of_crate[used].purl for used in graph[id]} - {root.purl}
         if component is not root:
@@ -192,9 +197,11 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("package", choices=PACKAGES)
     parser.add_argument("directory", type=Path, help="receives LICENSE, THIRD-PARTY-LICENSES and sbom.cdx.json")
+    parser.add_argument("--static-libstdcxx", metavar="VERSION", help="the program contains the C++ library of this GCC")
     arguments = parser.parse_args()
     try:
-        root, components = find_components(arguments.package, output("rustc", "--print", "host-tuple"))
+        runtimes = [standard_library()] + ([cxx_library(arguments.static_libstdcxx)] if arguments.static_libstdcxx else [])
+        root, components = find_components(arguments.package, output("rustc", "--print", "host-tuple"), runtimes)
     except NoticeError as error:
         sys.exit(str(error))
     arguments.directory.mkdir(parents=True, exist_ok=True)

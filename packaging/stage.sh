@@ -11,10 +11,7 @@ if [ ! -x "$binary" ]; then
     echo "$binary does not exist; build it with: make release" >&2
     exit 1
 fi
-if [ -z "${ASHLAR_TEST_PACKAGE:-}" ] && [[ $(readelf --string-dump=.comment "$binary") = *"conda-forge gcc"* ]]; then
-    echo "$binary contains the prebuilt RocksDB, which is for development; build it with: make release" >&2
-    exit 1
-fi
+[ -n "${ASHLAR_TEST_PACKAGE:-}" ] || "$root/packaging/check-program.sh" "$binary"
 
 name=ashlar
 "$binary" namenode --help >/dev/null 2>&1 || name=ashlar-client
@@ -29,5 +26,8 @@ chmod 0755 "$prefix/bin/ashlar"
 gzip -9n "$share"/man/man1/*.1
 gzip -9n <"$root/CHANGELOG.md" >"$share/doc/$name/CHANGELOG.md.gz"
 cp -r --no-preserve=mode "$root/docs/operations" "$share/doc/$name/"
-"$root/packaging/notices.py" $name "$share/doc/$name"
+# The compiler of toolchain.sh links its C++ library into the program.
+gcc=
+[ $name != ashlar ] || gcc=$(readelf --string-dump=.comment "$binary" | sed -nE 's/.*conda-forge gcc ([0-9.]+).*/\1/p' | sort -V | tail -n 1)
+"$root/packaging/notices.py" $name "$share/doc/$name" ${gcc:+"--static-libstdcxx=$gcc"}
 echo $name

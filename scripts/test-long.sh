@@ -100,6 +100,6 @@ step "sign-on, lives of accounts" env "ASHLAR_ACCOUNTS_SECONDS=$((seconds / 6))"
 step "NFS and SMB, large listings" env ASHLAR_EXPORTS_NAMES=20000 scripts/isolate.sh testing/exports/run.sh -k listing
 step "cookbook" testing/cookbook/run.sh
 step "all packages" make --no-print-directory dist
-step "their installation" env ASHLAR_DIST=dist scripts/isolate.sh testing/install/run.sh packages
+step "their installation" make --no-print-directory test-dist
 step "fuzzing" env "FUZZ_SECONDS=$seconds" testing/fuzz/run.sh
 finish_steps

@@ -185,6 +185,8 @@ install_toolchain() {
     find "$tools/toolchain" -name libstdc++.so -delete
 }
 
+install_actionlint() { once conda_environment actionlint actionlint=1.7.12; }
+
 install_wheel() {
     install_maturin
     once from_pypi wheel auditwheel==6.8.2 wheel==0.48.0

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# run.sh SUITE [PYTEST_ARGUMENT...]: tests a way to install: packages, guide, containers, chart, csi, csi_mounts, or kubelet and its variants. ASHLAR
-# names the binary, and `scripts/tools.sh packaging` installs the tools.
+# run.sh SUITE [PYTEST_ARGUMENT...]: tests a way to install: packages, dist, guide, containers, chart, csi, csi_mounts, or kubelet and its variants.
+# ASHLAR names the binary, and `scripts/tools.sh packaging` installs the tools; dist also needs `actionlint`, `python` and `toolchain`.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -18,7 +18,7 @@ kubelet*)
     done
     launcher=(testing/install/node.sh "$dir")
     ;;
-packages | guide) need_tool debian/etc/debian_version packaging "$suite" ;;
+packages | dist | guide) need_tool debian/etc/debian_version packaging "$suite" ;;
 csi*) need_tool bin/csi-sanity packaging "$suite" ;;
 *) need_tool debian/etc/debian_version packaging "$suite" && need_tool kubernetes/bin/helm packaging "$suite" ;;
 esac
