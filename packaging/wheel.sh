@@ -13,6 +13,7 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 scripts/wheel.sh "$work" --release --target "$target" --compatibility "$policy" >&2
 "$tools/wheel" unpack --dest "$work/unpacked" "$work"/*.whl >/dev/null
+packaging/check-program.sh "$work"/unpacked/*/ashlar/_native*.so
 metadata=$(echo "$work"/unpacked/*/*.dist-info)
 # The list that maturin writes has the crates of all features of the workspace, and the paths of this checkout.
 rm -rf "$metadata/sboms"

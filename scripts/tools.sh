@@ -183,6 +183,8 @@ install_toolchain() {
     once conda_environment toolchain "gxx_impl_$platform=16.2.0" "sysroot_$platform=2.28"
     # Without the shared C++ library, the linker takes the static one.
     find "$tools/toolchain" -name libstdc++.so -delete
+    # Programs would otherwise search this directory on the machines of users.
+    sed -i 's/%{!static:-rpath [^}]*}//' "$tools"/toolchain/lib/gcc/*/*/specs
 }
 
 install_actionlint() { once conda_environment actionlint actionlint=1.7.12; }
