@@ -6,7 +6,6 @@ here=$(cd "$(dirname "$0")" && pwd)
 binary=${1:?BINARY is missing}
 out=${2:?DIRECTORY is missing}
 umask 022
-"$here/../scripts/packages.sh" dpkg-dev >&2
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -29,14 +28,10 @@ build() {
     echo "$package"
 }
 
-mkdir "$stage/DEBIAN" "$work/debian"
+mkdir "$stage/DEBIAN"
 install -m 0644 "$here/debian/copyright" "$stage/usr/share/doc/$name/"
-# dpkg-shlibdeps needs a source package around it.
-touch "$work/debian/control"
-# Debian's libraries come first: ld.so.conf may list those of another compiler, which no package owns.
-system_libraries=/lib/$(dpkg-architecture --query DEB_HOST_MULTIARCH)
-libraries=$(cd "$work" && dpkg-shlibdeps -l"$system_libraries" -O --warnings=0 "$stage/usr/bin/ashlar")
-libraries=${libraries#shlibs:Depends=}
+# check-program.sh allows no more, and libc6 brings libgcc. dpkg-shlibdeps would demand the version of this machine.
+libraries='libc6 (>= 2.28)'
 
 if [ "$name" = ashlar ]; then
     install -m 0755 "$here"/hooks/{postinst,prerm,postrm} "$stage/DEBIAN/"

@@ -42,8 +42,10 @@ def test_quick_start_runs_on_glibc_2_28_without_kerberos_or_a_cxx_library(progra
     root = mount_copy(next(TOOLS.glob("toolchain/*/sysroot")), tmp_path / "system")
     shutil.copy(TOOLS / "toolchain/lib/libgcc_s.so.1", root / "lib64")
     shutil.copy(program, root)
-    for name in ("dev", "proc", "tmp"):
+    for name in ("dev", "etc", "proc", "tmp"):
         (root / name).mkdir(exist_ok=True)
+    (root / "etc/passwd").write_text("root:x:0:0::/:\n")
+    (root / "etc/group").write_text("root:x:0:\n")
     for name in ("dev", "proc"):
         run("mount", "--rbind", f"/{name}", root / name)
     ashlar = ["chroot", root, "/ashlar"]

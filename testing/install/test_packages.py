@@ -87,7 +87,7 @@ def test_package_stores_a_file_and_keeps_it_through_reboot_and_purge(machine):
         machine.follow("Gateways")
         assert machine.shell("curl -s -o /dev/null -w '%{http_code}' 127.0.0.1:9000/bucket") in ("403", "404")
         machine.shell('head -c 3M /dev/urandom >large && ashlar fs put large "/home/$USER/" && test -S /var/lib/ashlar/dn1/local.sock')
-        assert "libc6 (>= " in machine.shell("dpkg-query -W -f '${Depends}' ashlar")
+        assert "libc6 (>= 2.28)" in machine.shell("dpkg-query -W -f '${Depends}' ashlar")
     with machine.booted():
         machine.shell('ashlar fs cat "/home/$USER/large" | cmp - large')
         assert "/var/lib/ashlar is not empty, and was kept" in machine.follow("Removal")
