@@ -1,7 +1,7 @@
 //! Writes zeros ahead of small appends to the log.
 //!
 //! The engine allocates space in advance, but the first sync of each allocated block must also record that it has content, which takes a
-//! second write and nearly doubles the time. One run of zeros does that for many blocks. The content of the file is the same.
+//! second write. One run of zeros does that for many blocks. The content of the file is the same.
 
 use std::io::{self, Seek, SeekFrom, Write};
 use std::ops::Range;
