@@ -14,6 +14,6 @@ problems=$(
     sed -nE 's/.*\((RPATH|RUNPATH)\).*\[(.*)\]/\2/p' <<<"$dynamic"
 )
 if [ -n "$problems" ]; then
-    echo "$binary is not for distribution, because it needs ${problems//$'\n'/, }; build it with: make release" >&2
+    echo "$binary is not for distribution, because it needs ${problems//$'\n'/, }; packaging/toolchain.sh has the compilers, which \`make release\` uses" >&2
     exit 1
 fi
