@@ -7,7 +7,6 @@ cargo := . scripts/env.sh && cargo
 flags := --locked
 debug_binary := $(CARGO_TARGET_DIR)/debug/ashlar
 optimized_binary := $(CARGO_TARGET_DIR)/release/ashlar
-packaged_binary := $(CARGO_TARGET_DIR)/distribution/$(shell uname -m)-unknown-linux-gnu/release/ashlar
 tiers := test-cli test-cluster test-encryption test-exports test-hdfs test-install test-interfaces test-library test-mount test-nbd test-python test-s3 test-sign-on test-upgrade test-web
 
 .PHONY: help setup run debug build client release deb rpm dist wheel demo bench bench-docs picture docs quick test check test-all test-suites $(tiers) test-cookbook test-dist test-long thrash fuzz
@@ -46,18 +45,18 @@ release: ## build a binary for distribution: for glibc 2.28, with link-time opti
 	@packaging/build.sh program
 
 deb: release ## build a Debian package in dist/, and one with its debug information
-	@packaging/deb.sh "$(packaged_binary)" dist
+	@packaging/deb.sh "$(optimized_binary)" dist
 
 rpm: release ## build an RPM in dist/
-	@packaging/rpm.sh "$(packaged_binary)" dist
+	@packaging/rpm.sh "$(optimized_binary)" dist
 
 dist: ## build all packages and archives in an empty dist/, with their checksums
 	@rm -rf dist
 	@$(MAKE) --no-print-directory wheel client
-	@packaging/deb.sh "$(packaged_binary)" dist
-	@packaging/rpm.sh "$(packaged_binary)" dist
+	@packaging/deb.sh "$(optimized_binary)" dist
+	@packaging/rpm.sh "$(optimized_binary)" dist
 	@$(MAKE) --no-print-directory deb rpm
-	@packaging/tar.sh "$(packaged_binary)" dist
+	@packaging/tar.sh "$(optimized_binary)" dist
 	@cd dist && sha256sum ashlar* >SHA256SUMS
 
 wheel: ## build the Python package in dist/
@@ -76,7 +75,7 @@ bench: build ## measure this machine and the store on it
 
 bench-docs: wheel release ## run the benchmarks (or SUITES) as root, and write their tables into docs/benchmarks/ and the README
 	@scripts/tools.sh bench exports hdfs interfaces
-	@ASHLAR="$(packaged_binary)" scripts/isolate.sh testing/bench/publish.py $(SUITES)
+	@ASHLAR="$(optimized_binary)" scripts/isolate.sh testing/bench/publish.py $(SUITES)
 
 picture: debug ## take the README's picture of the web page
 	@scripts/tools.sh web
@@ -123,9 +122,9 @@ test-cookbook: setup ## the recipes of docs/cookbook.md, or those in RECIPES
 
 test-dist: ## install the files of `make dist`, and the Python package from git; needs root
 	@scripts/tools.sh actionlint kubernetes python toolchain
-	@ASHLAR="$(packaged_binary)" ASHLAR_DIST=dist scripts/isolate.sh testing/install/run.sh packages
-	@ASHLAR="$(packaged_binary)" ASHLAR_DIST=dist scripts/isolate.sh testing/install/run.sh dist
-	@ASHLAR="$(packaged_binary)" testing/install/from-git.sh
+	@ASHLAR="$(optimized_binary)" ASHLAR_DIST=dist scripts/isolate.sh testing/install/run.sh packages
+	@ASHLAR="$(optimized_binary)" ASHLAR_DIST=dist scripts/isolate.sh testing/install/run.sh dist
+	@ASHLAR="$(optimized_binary)" testing/install/from-git.sh
 
 test-long: setup ## hours of thrashing, fuzzing and heavy programs
 	@scripts/test-long.sh

@@ -3,6 +3,8 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/env.sh
+# Where `make build` leaves its program too.
+out=$CARGO_TARGET_DIR/release
 . packaging/toolchain.sh >&2
 
 case ${1:-} in
@@ -17,4 +19,5 @@ ROCKSDB_COMPILE=1 cargo build --locked --release --target "$target" --package cl
 binary=$CARGO_TARGET_DIR/$target/release/ashlar
 packaging/strip.sh "$binary"
 packaging/check-program.sh "$binary"
-echo "$binary"
+install -D --target-directory "$out" "$binary" "$binary.debug"
+echo "$out/ashlar"
