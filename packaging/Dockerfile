@@ -3,7 +3,7 @@
 ARG BASE=docker.io/library/debian:bookworm-slim
 
 FROM docker.io/library/rust:1.100-bookworm AS build
-RUN apt-get update && apt-get install -y --no-install-recommends libclang-dev protobuf-compiler && rm -rf /var/lib/apt/lists/*
+RUN apt-get update && apt-get install -y --no-install-recommends libclang-dev protobuf-compiler python3 && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
 RUN cargo build --release --locked -p cli && install -D --strip target/release/ashlar /out/bin/ashlar \
