@@ -1,6 +1,6 @@
 //! Writes zeros ahead of small appends to the log.
 //!
-//! The engine allocates space in advance, but the first sync of each allocated block must also record that it has content, which takes a
+//! The engine preallocates space, but the first sync of each allocated block must also record that it has content, which takes a
 //! second write. One run of zeros does that for many blocks. The content of the file is the same.
 
 use std::io::{self, Seek, SeekFrom, Write};
