@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use namespace::policy::{self, Policy};
-use nonpoison::Mutex;
+use nonpoison::{Mutex, MutexGuard};
 use tracing::{info, warn};
 use types::ByteSize;
 
@@ -17,14 +17,21 @@ use crate::state::store::StateStore;
 pub(crate) struct ActiveSettings {
     local: NamenodeSettings,
     store: Arc<StateStore>,
-    /// The policies at the last call of [`Self::current`], and the settings computed from them.
-    cache: Mutex<(BTreeMap<Policy, u64>, Arc<NamenodeSettings>)>,
+    cache: Mutex<CachedPolicies>,
+}
+
+#[derive(Debug)]
+struct CachedPolicies {
+    /// The value of [`StateStore::changes`] before they were read. Every request needs them, and most requests change nothing.
+    read_at: Option<u64>,
+    policies: BTreeMap<Policy, u64>,
+    settings: Arc<NamenodeSettings>,
 }
 
 impl ActiveSettings {
     pub(crate) fn new(local: NamenodeSettings, store: Arc<StateStore>) -> Self {
-        let cache = Mutex::new((BTreeMap::new(), Arc::new(local.clone())));
-        Self { local, store, cache }
+        let cache = CachedPolicies { read_at: None, policies: BTreeMap::new(), settings: Arc::new(local.clone()) };
+        Self { local, store, cache: Mutex::new(cache) }
     }
 
     /// Returns this member's configuration, without the policies.
@@ -34,27 +41,35 @@ impl ActiveSettings {
 
     /// Returns whether the cluster is in safe mode, which forbids changes.
     pub(crate) fn is_safe_mode(&self) -> bool {
-        // Refreshes the cached policies.
-        self.current();
-        let cache = self.cache.lock();
-        cache.0.get(&Policy::SafeMode).is_some_and(|on| *on != 0)
+        self.refreshed().policies.get(&Policy::SafeMode).is_some_and(|on| *on != 0)
     }
 
     /// Returns the effective settings. A policy takes effect as soon as its command is applied.
     pub(crate) fn current(&self) -> Arc<NamenodeSettings> {
-        let policies = policy::all(&*self.store);
+        self.refreshed().settings.clone()
+    }
+
+    fn refreshed(&self) -> MutexGuard<'_, CachedPolicies> {
+        let changes = Some(self.store.changes());
+        // The store is read without the lock, because it may wait for the disk.
+        let is_outdated = self.cache.lock().read_at < changes;
+        let policies = is_outdated.then(|| policy::all(&*self.store));
         let mut cache = self.cache.lock();
         match policies {
-            Ok(policies) if policies != cache.0 => {
-                info!(?policies, "cluster policies changed");
-                let settings = Arc::new(apply_policies(&self.local, &policies));
-                *cache = (policies, settings);
+            // Another thread may have stored a later state meanwhile.
+            Some(Ok(policies)) if cache.read_at < changes => {
+                cache.read_at = changes;
+                if policies != cache.policies {
+                    info!(?policies, "cluster policies changed");
+                    cache.settings = Arc::new(apply_policies(&self.local, &policies));
+                    cache.policies = policies;
+                }
             }
-            Ok(_) => {}
             // An unreadable store is fatal, but other code reports that and stops the process.
-            Err(error) => warn!(%error, "cannot read the cluster policies"),
+            Some(Err(error)) => warn!(%error, "cannot read the cluster policies"),
+            Some(Ok(_)) | None => {}
         }
-        cache.1.clone()
+        cache
     }
 }
 

@@ -21,6 +21,7 @@ mod view;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use consensus::AppliedState;
 use namespace::view::RowWrite;
@@ -82,6 +83,7 @@ pub(crate) struct StateStore {
     write: WriteOptions,
     /// The first damage that a scan has found. It is known until the process ends or the database is replaced.
     damage: Mutex<Option<String>>,
+    changes: AtomicU64,
 }
 
 /// A guard that prevents the replacement of the database. It should be held for one query only.
@@ -124,7 +126,7 @@ impl StateStore {
         let db = RwLock::new(Some(open(dir, &cache)?));
         let mut write = WriteOptions::default();
         write.disable_wal(true);
-        Ok(Self { dir: dir.to_owned(), cache, db, write, damage: Mutex::default() })
+        Ok(Self { dir: dir.to_owned(), cache, db, write, damage: Mutex::default(), changes: AtomicU64::new(0) })
     }
 
     /// Returns a guard from which snapshots are taken.
@@ -132,6 +134,11 @@ impl StateStore {
         // This is a setting of the calling thread. By default, RocksDB counts every key comparison.
         set_perf_stats(PerfStatsLevel::Disable);
         StoreGuard(self.db.read())
+    }
+
+    /// Returns the number of commits and replacements that have ended. Rows that are read after this call stay current while it is the same.
+    pub(crate) fn changes(&self) -> u64 {
+        self.changes.load(Ordering::Acquire)
     }
 
     /// Closes the database, calls `replace` to exchange its directory, and reopens it (invariant 4).
@@ -143,6 +150,7 @@ impl StateStore {
         replace()?;
         *db = Some(open(&self.dir, &self.cache)?);
         *self.damage.lock() = None;
+        self.changes.fetch_add(1, Ordering::Release);
         Ok(())
     }
 
@@ -205,7 +213,9 @@ impl StateStore {
         }
         let state = self.state();
         batch.put_cf(family(state.db(), RAFT), APPLIED, applied.encode());
-        state.db().write_opt(batch, &self.write).map_err(rocks_error("write"))
+        state.db().write_opt(batch, &self.write).map_err(rocks_error("write"))?;
+        self.changes.fetch_add(1, Ordering::Release);
+        Ok(())
     }
 
     /// Flushes everything committed so far to disk.

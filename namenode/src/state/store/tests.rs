@@ -120,6 +120,7 @@ fn row_cache_follows_commits_and_replacement() {
         .replace(|| -> Result<(), Box<dyn std::error::Error>> { Ok(std::fs::remove_dir_all(&path)?) })
         .expect("replaced");
     assert_eq!(cache.get(b"a"), Ok(None));
+    assert_eq!(cache.view.changes(), 6, "five commits and a replacement");
 }
 
 /// A block that is not cached must not make a row look absent, or uncover its older value.
