@@ -28,6 +28,11 @@ log4j.appender.console.layout=org.apache.log4j.SimpleLayout
 RunWorkload = Callable[[str, int, str, int], float]
 
 
+def jdk_program(name: str) -> str:
+    """Prefers Java 17, as scripts/cluster.sh does for the tests. Benchmarks start without that script."""
+    return str(next(Path("/usr/lib/jvm").glob(f"java-17-openjdk-*/bin/{name}"), name))
+
+
 class Hadoop:
     """A configuration directory, and the Java programs that use it."""
 
@@ -44,13 +49,13 @@ class Hadoop:
     def compile(self, *sources: Path) -> None:
         """Compiles Java files of one directory, and the classes of that directory that they use."""
         options = ["-nowarn", "-proc:none", "-encoding", "UTF-8", "-cp", self.jars]
-        subprocess.run(["javac", *options, "-sourcepath", sources[0].parent, "-d", self.directory, *sources], check=True)
+        subprocess.run([jdk_program("javac"), *options, "-sourcepath", sources[0].parent, "-d", self.directory, *sources], check=True)
 
     def command(self, *arguments: str) -> list[str]:
         options = [f"--add-opens=java.base/{package}=ALL-UNNAMED" for package in ("java.lang", "java.nio", "sun.nio.ch")]
         options += ["-XX:+UseSerialGC", "-Dfile.encoding=UTF-8", "-Duser.timezone=UTC"]
         options += [f"-Djava.io.tmpdir={self.directory}", f"-Dtest.build.data={self.directory}/data"]
-        return ["java", *options, "-cp", f"{self.directory}:{self.jars}", *arguments]
+        return [jdk_program("java"), *options, "-cp", f"{self.directory}:{self.jars}", *arguments]
 
     def run(self, *arguments: str) -> None:
         subprocess.run(self.command("-XX:TieredStopAtLevel=1", *arguments), check=True, cwd=self.directory)
