@@ -1,6 +1,6 @@
 """The measurements behind the tables of docs/benchmarks/. Each suite is one table.
 
-The sizes give samples of about a second. On two cores, all suites except `training` take about half an hour."""
+The sizes give samples of about a second. On two cores, all suites take about an hour."""
 
 import os
 import signal

@@ -115,7 +115,7 @@ def checkpoint_rates(interface: Interface, mib: int) -> dict[str, float]:
     return rates
 
 
-def start_stores(stores: Stores) -> dict[str, Interface]:
+def start_ashlar(stores: Stores) -> dict[str, Interface]:
     cluster = stores.start_ashlar("ashlar", 1)
     key, secret = cluster.access_key("root")
     s3 = Interface("bench", "s3", {"endpoint_url": cluster.start_s3(), "key": key, "secret": secret, "use_listings_cache": False})
@@ -125,9 +125,15 @@ def start_stores(stores: Stores) -> dict[str, Interface]:
         "mount": Interface(f"{cluster.mount()}{directory}"),
         "Python": Interface(directory, "ashlar", {"config": cluster.client_config}),
         "S3 (s3fs)": s3,
-        "MooseFS": Interface(str(stores.mount_moosefs())),
-        "local disk": Interface(str(stores.directory("local"))),
     }
+
+
+# Each starts a store, and returns its interfaces by column. The first one has a local path.
+STORES: list[Callable[[Stores], dict[str, Interface]]] = [
+    start_ashlar,
+    lambda stores: {"MooseFS": Interface(str(stores.mount_moosefs()))},
+    lambda stores: {"local disk": Interface(str(stores.directory("local")))},
+]
 
 
 def main() -> None:
@@ -138,17 +144,17 @@ def main() -> None:
     parser.add_argument("--runs", type=int, default=3, help="default: %(default)s")
     arguments = parser.parse_args()
     samples = defaultdict(list)
-    with tempfile.TemporaryDirectory(prefix="ashlar-bench-") as scratch, Stores(arguments.ashlar, Path(scratch)) as stores:
-        interfaces = start_stores(stores)
-        for interface in interfaces.values():
-            if interface.protocol == "file":
-                store_samples(Path(interface.root), arguments.samples)
-        for run in range(arguments.runs):
-            for column, interface in interfaces.items():
-                order = random.Random(f"{run} {column}").sample(range(arguments.samples), arguments.samples)
-                samples["data loader", "files/s", column].append(loader_rate(interface, order))
-                for metric, rate in checkpoint_rates(interface, arguments.checkpoint_mib).items():
-                    samples[metric, "MiB/s", column].append(rate)
+    # One store at a time, because each needs the data set, and keeps removed checkpoints for a while.
+    for start in STORES:
+        with tempfile.TemporaryDirectory(prefix="ashlar-bench-") as scratch, Stores(arguments.ashlar, Path(scratch)) as stores:
+            interfaces = start(stores)
+            store_samples(Path(next(iter(interfaces.values())).root), arguments.samples)
+            for run in range(arguments.runs):
+                for column, interface in interfaces.items():
+                    order = random.Random(f"{run} {column}").sample(range(arguments.samples), arguments.samples)
+                    samples["data loader", "files/s", column].append(loader_rate(interface, order))
+                    for metric, rate in checkpoint_rates(interface, arguments.checkpoint_mib).items():
+                        samples[metric, "MiB/s", column].append(rate)
     print(tables.comparison([report(metric, unit, values, column=column) for (metric, unit, column), values in samples.items()]), end="", file=sys.stderr)
 
 
