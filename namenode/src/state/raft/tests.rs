@@ -49,13 +49,13 @@ fn request(command: Command) -> Request {
     }
 }
 
-struct RaftFixture {
-    raft: RaftThreads,
-    progress: Arc<RaftProgress>,
+pub(super) struct RaftFixture {
+    pub(super) raft: RaftThreads,
+    pub(super) progress: Arc<RaftProgress>,
 }
 
 impl RaftFixture {
-    fn start(dir: &Path, voters: Vec<u64>) -> Result<Self, RaftError> {
+    pub(super) fn start(dir: &Path, voters: Vec<u64>) -> Result<Self, RaftError> {
         Self::with_truncation(dir, voters, u64::MAX / 2)
     }
 
@@ -122,11 +122,40 @@ impl RaftFixture {
     }
 
     fn wait_until_serving(&self) {
-        let deadline = std::time::Instant::now() + TIMEOUT;
-        while !self.raft.handle().leadership().serving {
-            assert!(std::time::Instant::now() < deadline, "timed out waiting for leadership");
-            std::thread::yield_now();
-        }
+        wait_until("the member leads", || self.raft.handle().leadership().serving);
+    }
+
+    /// Runs `action` within a step of the log thread, which then also takes the inputs that `action` sends. That thread gets inputs only
+    /// for a moment after a write, so this calls `cause_write` until it has caught that moment.
+    pub(super) fn during_step_of_log_thread(
+        &self,
+        mut cause_write: impl FnMut(),
+        action: impl FnOnce(&RaftHandle) + Clone + Send + 'static,
+    ) {
+        wait_until("the log thread runs a step", || {
+            let written = self.progress.written.get();
+            cause_write();
+            wait_until("the log is written", || self.progress.written.get() > written);
+            let (sender, receiver) = mpsc::channel();
+            let (handle, action) = (self.raft.handle(), action.clone());
+            let callback = Box::new(move |_| {
+                let is_log_thread = std::thread::current().name() == Some("log thread");
+                if is_log_thread {
+                    action(&handle);
+                }
+                sender.send(is_log_thread).expect("the receiver is alive");
+            });
+            assert!(self.raft.handle().inputs.try_send(RaftInput::Status(callback)).is_ok());
+            receiver.recv_timeout(TIMEOUT).expect("the input is handled")
+        });
+    }
+}
+
+pub(super) fn wait_until(description: &str, mut condition: impl FnMut() -> bool) {
+    let deadline = std::time::Instant::now() + TIMEOUT;
+    while !condition() {
+        assert!(std::time::Instant::now() < deadline, "timed out waiting until {description}");
+        std::thread::yield_now();
     }
 }
 
@@ -261,5 +290,21 @@ fn entry_that_an_older_member_cannot_receive_is_refused_until_the_upgrade_is_fin
     assert_eq!(refusal(MAX_ENTRY_FOR_OLDER_MEMBERS), RaftRefusal::NotFinalized);
     member.progress.level.raise(LARGE_ENTRIES);
     assert_eq!(refusal(proto::MAX_MESSAGE), RaftRefusal::NotLeader);
+    member.raft.stop();
+}
+
+#[test]
+fn log_thread_does_not_fill_its_own_queue() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let member = RaftFixture::start(dir.path(), vec![1]).expect("started");
+    member.wait_until_serving();
+    let propose = || drop(member.propose(1).expect("the member is the leader"));
+    member.during_step_of_log_thread(propose, |handle| {
+        // Each of these becomes a task of the log thread.
+        for _ in 0..2 * log_task::QUEUE_CAPACITY {
+            assert!(handle.inputs.try_send(RaftInput::EraseLog(u64::MAX, tokio::sync::oneshot::channel().0)).is_ok());
+        }
+    });
+    assert_eq!(member.propose(1).expect("the member is the leader").outcomes, [Ok(Reply::Done)]);
     member.raft.stop();
 }

@@ -4,13 +4,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ::raft::eraftpb::{Entry, HardState};
+use ::raft::eraftpb::{Entry, HardState, Message, MessageType, Snapshot};
 use consensus::{AppliedState, LogAppend, LogStore as _, Snapshots as _};
 use namespace::view::{RowWrite, View as _};
+use protobuf::Message as _;
 use tempfile::TempDir;
 use types::ByteSize;
 
 use super::super::engine::EngineLog;
+use super::super::tests::{RaftFixture, wait_until};
 use super::*;
 use crate::state::store::{StateStore, peek};
 
@@ -264,4 +266,34 @@ fn damaged_snapshot_with_a_matching_manifest_is_refused() {
     let target = tempfile::tempdir().expect("a temporary directory");
     let error = pull(&export, target.path()).expect_err("refused").to_string();
     assert!(error.contains("the state is damaged"), "{error}");
+}
+
+/// An installation waits for the log thread, which would otherwise wait for itself.
+#[test]
+fn log_thread_leaves_an_installation_to_the_raft_thread() {
+    let (_source, export) = source();
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let member = RaftFixture::start(dir.path(), vec![1, 2, 3]).expect("started");
+    pull(&export, dir.path()).expect("pulled");
+    let from_leader = |msg_type, term| Message { msg_type, term, from: 2, to: 1, ..Message::default() };
+    let mut snapshot = Snapshot { data: export.manifest.encode().into(), ..Snapshot::default() };
+    let metadata = snapshot.mut_metadata();
+    (metadata.index, metadata.term) = (70, 5);
+    metadata.mut_conf_state().voters = vec![1, 2, 3];
+    let mut offer = from_leader(MessageType::MsgSnapshot, 1 << 40);
+    offer.set_snapshot(snapshot);
+
+    let mut term = 0;
+    let raise_term = || {
+        term += 1;
+        let heartbeat = from_leader(MessageType::MsgHeartbeat, term).write_to_bytes().expect("encoded");
+        member.raft.handle().messages(vec![heartbeat]).expect("the inbox has capacity");
+    };
+    member.during_step_of_log_thread(raise_term, move |handle| {
+        handle.messages(vec![offer.write_to_bytes().expect("encoded")]).expect("the inbox has capacity");
+        assert!(handle.fetched(70, 5, true));
+    });
+    wait_until("the snapshot is installed", || member.progress.applied.get() == 70);
+    member.raft.stop();
+    assert_eq!(value(&dir.path().join("state")).as_deref(), Some(b"new".as_slice()));
 }
