@@ -9,7 +9,7 @@ debug_binary := $(CARGO_TARGET_DIR)/debug/ashlar
 optimized_binary := $(CARGO_TARGET_DIR)/release/ashlar
 tiers := test-cli test-cluster test-encryption test-exports test-hdfs test-install test-interfaces test-library test-mount test-nbd test-python test-s3 test-sign-on test-upgrade test-web
 
-.PHONY: help setup run debug build client release deb rpm dist wheel demo bench bench-docs picture docs quick test check test-all test-suites $(tiers) test-cookbook test-dist test-long thrash fuzz
+.PHONY: help setup run debug build client release deb rpm dist dist-arm64 wheel demo bench bench-docs picture docs quick test check test-all test-suites $(tiers) test-cookbook test-dist test-arm64 test-long thrash fuzz
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
 
@@ -57,6 +57,12 @@ dist: ## build all packages and archives in an empty dist/, with their checksums
 	@packaging/rpm.sh "$(optimized_binary)" dist
 	@$(MAKE) --no-print-directory deb rpm
 	@packaging/tar.sh "$(optimized_binary)" dist
+	@cd dist && sha256sum ashlar* >SHA256SUMS
+
+dist-arm64: export ASHLAR_ARCH := aarch64
+dist-arm64: ## on x86-64, add an archive and a wheel for arm64 to dist/
+	@$(MAKE) --no-print-directory wheel release
+	@packaging/tar.sh "$(CARGO_TARGET_DIR)/release-arm64/ashlar" dist
 	@cd dist && sha256sum ashlar* >SHA256SUMS
 
 wheel: ## build the Python package in dist/
@@ -125,6 +131,9 @@ test-dist: ## install the files of `make dist`, and the Python package from git;
 	@ASHLAR="$(optimized_binary)" ASHLAR_DIST=dist scripts/isolate.sh testing/install/run.sh packages
 	@ASHLAR="$(optimized_binary)" ASHLAR_DIST=dist scripts/isolate.sh testing/install/run.sh dist
 	@ASHLAR="$(optimized_binary)" testing/install/from-git.sh
+
+test-arm64: setup ## run the files of `make dist-arm64`, the data of all releases and unit tests in an emulator; needs root
+	@testing/install/arm64.sh
 
 test-long: setup ## hours of thrashing, fuzzing and heavy programs
 	@scripts/test-long.sh

@@ -19,5 +19,5 @@ ROCKSDB_COMPILE=1 cargo build --locked --release --target "$target" --package cl
 binary=$CARGO_TARGET_DIR/$target/release/ashlar
 packaging/strip.sh "$binary"
 packaging/check-program.sh "$binary"
-install -D --target-directory "$out" "$binary" "$binary.debug"
-echo "$out/ashlar"
+install -D --target-directory "$out$cross_suffix" "$binary" "$binary.debug"
+echo "$out$cross_suffix/ashlar"

@@ -197,11 +197,12 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("package", choices=PACKAGES)
     parser.add_argument("directory", type=Path, help="receives LICENSE, THIRD-PARTY-LICENSES and sbom.cdx.json")
+    parser.add_argument("--target", help="the Rust target of the package; default: this machine")
     parser.add_argument("--static-libstdcxx", metavar="VERSION", help="the program contains the C++ library of this GCC")
     arguments = parser.parse_args()
     try:
         runtimes = [standard_library()] + ([cxx_library(arguments.static_libstdcxx)] if arguments.static_libstdcxx else [])
-        root, components = find_components(arguments.package, output("rustc", "--print", "host-tuple"), runtimes)
+        root, components = find_components(arguments.package, arguments.target or output("rustc", "--print", "host-tuple"), runtimes)
     except NoticeError as error:
         sys.exit(str(error))
     arguments.directory.mkdir(parents=True, exist_ok=True)

@@ -4,10 +4,12 @@ set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 binary=${1:?BINARY is missing}
 out=${2:?DIRECTORY is missing}
+# shellcheck source=packaging/architecture.sh
+. "$here/architecture.sh"
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-name=ashlar-$("$binary" --version | cut -d' ' -f2)-linux-$(uname -m)
+name=ashlar-$("${emulator[@]}" "$binary" --version | cut -d' ' -f2)-linux-$architecture
 "$here/stage.sh" "$binary" "$work/$name" >/dev/null
 mkdir -p "$out"
 tar --create --gzip --owner=0 --group=0 --numeric-owner --sort=name --file "$out/$name.tar.gz" --directory "$work" "$name"

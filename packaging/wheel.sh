@@ -17,14 +17,14 @@ packaging/check-program.sh "$work"/unpacked/*/ashlar/_native*.so
 metadata=$(echo "$work"/unpacked/*/*.dist-info)
 # The list that maturin writes has the crates of all features of the workspace, and the paths of this checkout.
 rm -rf "$metadata/sboms"
-packaging/notices.py ashlar-fs "$metadata/licenses"
+packaging/notices.py ashlar-fs "$metadata/licenses" --target="$target"
 mkdir "$metadata/sboms"
 mv "$metadata/licenses/sbom.cdx.json" "$metadata/sboms/"
 mkdir -p "$out"
-rm -f "$out"/ashlar*.whl
+rm -f "$out"/ashlar*_"$architecture".whl
 "$tools/wheel" pack --dest-dir "$out" "$(dirname "$metadata")" >/dev/null
 
-wheel=$(echo "$out"/ashlar*.whl)
+wheel=$(echo "$out"/ashlar*_"$architecture".whl)
 # It names the oldest policy that the wheel satisfies.
 report=$("$tools/auditwheel" show "$wheel" | tr '\n' ' ')
 if [[ ! $report =~ platform\ tag:\ +\"manylinux_2_([0-9]+)_ ]] || [ "${BASH_REMATCH[1]}" -gt "${glibc_version#*.}" ]; then

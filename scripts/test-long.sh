@@ -101,5 +101,9 @@ step "NFS and SMB, large listings" env ASHLAR_EXPORTS_NAMES=20000 scripts/isolat
 step "cookbook" testing/cookbook/run.sh
 step "all packages" make --no-print-directory dist
 step "their installation" make --no-print-directory test-dist
+if [ "$(uname -m)" = x86_64 ]; then
+    step "packages for arm64" make --no-print-directory dist-arm64
+    step "arm64 in an emulator" make --no-print-directory test-arm64
+fi
 step "fuzzing" env "FUZZ_SECONDS=$seconds" testing/fuzz/run.sh
 finish_steps

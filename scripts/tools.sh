@@ -176,16 +176,28 @@ install_maturin() {
     once from_pypi maturin maturin==1.17.3
 }
 
-# The compilers of packages, with the oldest C library that these support.
-install_toolchain() {
-    local platform
-    platform=linux-$(uname -m | sed s/x86_64/64/)
-    once conda_environment toolchain "gxx_impl_$platform=16.2.0" "sysroot_$platform=2.28"
+# compilers DIRECTORY ARCHITECTURE VERSION: a GCC for packages, with the oldest C library that these support.
+compilers() {
+    local platform=linux-${2/x86_64/64}
+    once conda_environment "$1" "gxx_impl_$platform=$3" "sysroot_$platform=2.28"
     # Without the shared C++ library, the linker takes the static one.
-    find "$tools/toolchain" -name libstdc++.so -delete
+    find "$tools/$1" -name libstdc++.so -delete
     # Programs would otherwise search this directory on the machines of users.
-    sed -i 's/%{!static:-rpath [^}]*}//' "$tools"/toolchain/lib/gcc/*/*/specs
+    sed -i 's/%{!static:-rpath [^}]*}//' "$tools/$1"/lib/gcc/*/*/specs
 }
+
+install_toolchain() { compilers toolchain "$(uname -m)" 16.2.0; }
+
+# The cross compilers, of which conda-forge has no newer version, and an emulator.
+install_toolchain_arm64() {
+    compilers toolchain-arm64 aarch64 15.2.0
+    # The emulator takes all libraries from the system root.
+    cp "$tools"/toolchain-arm64/lib/gcc/*/*/libgcc_s.so.1 "$tools"/toolchain-arm64/*/sysroot/lib64/
+    rustup --quiet target add aarch64-unknown-linux-gnu
+    scripts/packages.sh qemu-user
+}
+
+install_python_arm64() { CONDA_SUBDIR=linux-aarch64 once conda_environment python-arm64 python=3.15; }
 
 install_actionlint() { once conda_environment actionlint actionlint=1.7.12; }
 

@@ -4,7 +4,7 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 
 . scripts/cluster.sh
-[[ ${1:-} == nbd* ]] || "$tools/interfaces/bin/pip" install --quiet --disable-pip-version-check --no-index --no-deps --target "$dir/site" dist/ashlar_fs-*.whl
+[[ ${1:-} == nbd* ]] || "$tools/interfaces/bin/pip" install --quiet --disable-pip-version-check --no-index --no-deps --target "$dir/site" dist/ashlar_fs-*_"$(uname -m)".whl
 script=interfaces.py
 if [ "${1:-}" = training ]; then
     script=training.py

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# run.sh SUITE [PYTEST_ARGUMENT...]: tests a way to install: packages, dist, guide, containers, chart, csi, csi_mounts, or kubelet and its variants.
+# run.sh SUITE [PYTEST_ARGUMENT...]: tests a way to install: packages, dist, arm64, guide, containers, chart, csi, csi_mounts, or kubelet and its variants.
 # ASHLAR names the binary, and `scripts/tools.sh packaging` installs the tools; dist also needs `actionlint`, `python` and `toolchain`.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -19,6 +19,7 @@ kubelet*)
     launcher=(testing/install/node.sh "$dir")
     ;;
 packages | dist | guide) need_tool debian/etc/debian_version packaging "$suite" ;;
+arm64) need_tool python-arm64/bin/python3 python_arm64 "$suite" ;;
 csi*) need_tool bin/csi-sanity packaging "$suite" ;;
 *) need_tool debian/etc/debian_version packaging "$suite" && need_tool kubernetes/bin/helm packaging "$suite" ;;
 esac

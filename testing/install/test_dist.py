@@ -1,40 +1,20 @@
-"""Tests what only the files of `make dist` can do. ASHLAR_DIST names their directory."""
+"""Tests what only the files of `make dist` can do."""
 
 import os
 import shutil
 import subprocess
 import sys
-import tarfile
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+from dist_files import CONTENT, DIST, quickstart, unpack_program
 from harness.commands import CHECKOUT, TOOLS, run
 from harness.nspawn import mount_copy
-from harness.wait import wait_until
-
-DIST = Path(os.environ["ASHLAR_DIST"]).resolve()
-CONTENT = os.urandom(3 << 20)
 
 
 @pytest.fixture
 def program(tmp_path):
-    [archive] = DIST.glob(f"ashlar-*-linux-{os.uname().machine}.tar.gz")
-    with tarfile.open(archive) as files:
-        files.extractall(tmp_path / "archive")
-    return next(tmp_path.glob("archive/*/bin/ashlar"))
-
-
-@contextmanager
-def quickstart(command, output, *options):
-    with output.open("w") as log, subprocess.Popen([*command, "quickstart", *options], stdout=log, stderr=log) as process:
-        try:
-            wait_until("the cluster is ready", lambda: "ashlar is ready" in output.read_text() or process.poll() is not None)
-            assert process.poll() is None, output.read_text()
-            yield process
-        finally:
-            process.terminate()
-    assert process.returncode == 0, output.read_text()
+    return unpack_program(os.uname().machine, tmp_path)
 
 
 def test_quick_start_runs_on_glibc_2_28_without_kerberos_or_a_cxx_library(program, tmp_path):
