@@ -17,6 +17,6 @@ grep -qxF "appVersion: $version" packaging/helm/ashlar/Chart.yaml || refuse "the
 notes=$(awk -v version="$version" '/^## / { is_current = $0 == "## " version; next } is_current' CHANGELOG.md)
 [ -n "$notes" ] || refuse "CHANGELOG.md has no section \"$version\", or still calls it unreleased"
 
-make --no-print-directory test-all dist test-dist dist-arm64 test-arm64
+make --no-print-directory test-all dist test-dist
 echo "$notes" >dist/NOTES.md
 echo "the files of $tag are in dist/"
