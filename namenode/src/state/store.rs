@@ -136,7 +136,7 @@ impl StateStore {
         StoreGuard(self.db.read())
     }
 
-    /// Returns the number of commits and replacements that have ended. Rows that are read after this call stay current while it is the same.
+    /// Returns the number of commits and replacements that have ended. A commit is counted just after its rows become visible, and before any reply.
     pub(crate) fn changes(&self) -> u64 {
         self.changes.load(Ordering::Acquire)
     }
