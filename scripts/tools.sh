@@ -188,7 +188,7 @@ compilers() {
 
 install_toolchain() { compilers toolchain "$(uname -m)" 16.2.0; }
 
-# The cross compilers, of which conda-forge has no newer version, and an emulator.
+# The cross compilers and an emulator. docs/decisions/0149-versions.md explains the version.
 install_toolchain_arm64() {
     compilers toolchain-arm64 aarch64 15.2.0
     # The emulator takes all libraries from the system root.
